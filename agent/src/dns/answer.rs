@@ -1,6 +1,6 @@
-//! From a question to records: what a name found in the zone says for the type that was asked.
+//! Builds the answer to a DNS question: looks the name up in the zone and returns records of the requested type.
 //!
-//! Pure; never sees a packet. `packet` calls it for every question that the fast path leaves alone.
+//! Pure; never sees a packet. `packet` calls it for every question that the fast path does not handle.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -17,17 +17,16 @@ use super::zone::Zone;
 pub struct Answer {
     /// `NoError` or `NXDomain`.
     pub rcode: ResponseCode,
-    /// Records of the type that was asked.
     pub records: Vec<Record>,
     /// Addresses of SRV targets.
     pub additional: Vec<Record>,
-    /// With a negative answer: how long it may be remembered.
+    /// Set in negative answers; tells resolvers how long to cache them.
     pub soa: Option<Record>,
 }
 
 impl Zone {
-    /// The answer to `question` for `client`; `None` when the name is not ours. `seed` turns the order of the records:
-    /// a caller that counts it up spreads clients over endpoints.
+    /// Answers `question` for `client`; `None` if the name must be resolved upstream. `seed` rotates the records:
+    /// incrementing it per query gives round-robin over the endpoints.
     pub fn answer(&self, client: Option<IpAddr>, question: &Query, seed: u32) -> Option<Answer> {
         let lower = question.name.to_lowercase();
         let labels: Vec<&[u8]> = lower.iter().collect();
@@ -60,7 +59,6 @@ impl Answer {
     }
 }
 
-/// A question about to be answered.
 struct ParsedQuestion<'a> {
     name: &'a Name,
     rtype: RecordType,
@@ -76,7 +74,7 @@ impl ParsedQuestion<'_> {
         if self.wants(rtype) { vec![self.record(data)] } else { Vec::new() }
     }
 
-    /// The owner of a record is the name as it was asked, short or long, in the client's own letters.
+    /// The record's owner is the name exactly as queried: short or fully qualified, with its case preserved.
     fn record(&self, data: RData) -> Record {
         Record::from_rdata(self.name.clone(), DNS_TTL_S, data)
     }

@@ -1,7 +1,7 @@
-//! The short way for what is asked most: A and AAAA of a service or a slot, answered without decoding a message.
+//! Fast path for the most common queries, A and AAAA of a service or slot, without decoding the whole message.
 //!
-//! Says what `packet` would say, byte for byte after decoding (a property test holds it to that), or leaves the query
-//! alone: anything unusual, anything that does not fit. Called by `packet::respond` only.
+//! Replies decode to the same message as those of the general path (a property test checks this). Unusual queries and
+//! oversized replies fall back to the general path. Called by `packet::respond` only.
 
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ const TYPE_A: [u8; 2] = [0, 1];
 const TYPE_AAAA: [u8; 2] = [0, 28];
 const CLASS_IN: [u8; 2] = [0, 1];
 
-/// Writes the reply and says true, or leaves the query to the general way.
+/// Writes the reply and returns true, or returns false if the query needs the general path.
 pub(super) fn respond(
     zone: &Zone,
     client: Option<IpAddr>,
@@ -98,7 +98,7 @@ impl Reply<'_> {
     }
 }
 
-/// Appends one address of the name in the question and counts it.
+/// Appends an address record for the queried name and increments the header's answer count.
 fn push_address(out: &mut Vec<u8>, rtype: [u8; 2], address: &[u8]) {
     out.extend_from_slice(&[0xc0, HEADER_BYTES as u8, rtype[0], rtype[1], CLASS_IN[0], CLASS_IN[1]]);
     out.extend_from_slice(&DNS_TTL_S.to_be_bytes());
@@ -108,7 +108,7 @@ fn push_address(out: &mut Vec<u8>, rtype: [u8; 2], address: &[u8]) {
     out[6..8].copy_from_slice(&answers.to_be_bytes());
 }
 
-/// Reads the name of the question in lower case; how many labels it has and where the question ends.
+/// Parses and lowercases the queried name. Returns the label count and the offset of the question's end.
 fn read_name<'a>(
     packet: &[u8],
     name: &'a mut [u8; NAME_MAX_BYTES],
@@ -122,7 +122,7 @@ fn read_name<'a>(
     let mut rest: &'a [u8] = lower;
     let mut count = 0;
     while let Some((length, after)) = rest.split_first() {
-        // A length is never changed by the lower case: letters begin at 65, lengths end at 63.
+        // Lowercasing cannot alter a valid length byte: those are at most 63, and letters start at 65.
         if *length > 63 {
             return None;
         }
@@ -134,7 +134,7 @@ fn read_name<'a>(
     Some((count, HEADER_BYTES + end + 5))
 }
 
-/// What the client's OPT record offers.
+/// The client's EDNS parameters, from its OPT record.
 #[derive(Clone, Copy)]
 struct Offer {
     size: u16,

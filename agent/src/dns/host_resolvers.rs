@@ -1,6 +1,6 @@
-//! The resolvers of the host, which are asked for everything that is not ours.
+//! The host's DNS servers, used as upstreams for all names outside the cluster.
 //!
-//! Reads `/etc/resolv.conf` again when it changes; never writes it. `upstream` asks it before each relayed query.
+//! Reloads `/etc/resolv.conf` when it changes; never writes it. `upstream` calls this for each forwarded query.
 
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The port of every resolver that a resolv.conf can name.
+/// resolv.conf has no syntax for another port.
 const PORT: u16 = 53;
-/// How long the files are taken to be unchanged without looking.
+/// Minimum interval between checks of the resolv.conf files for changes.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The address of systemd's stub, which only relays to the resolvers in its own file.
 const SYSTEMD_STUB: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 53));
 
-/// The host's resolvers, as its files name them now.
+/// The cached list of the host's nameservers.
 #[derive(Debug)]
 pub struct HostResolvers {
     own: Vec<IpAddr>,
@@ -32,11 +32,11 @@ struct ResolvConfVersion {
     servers: Vec<SocketAddr>,
 }
 
-/// What differs when a file was changed: device, inode, size, seconds and nanoseconds of its change; `None`: no file.
+/// File metadata for change detection: device, inode, size, ctime seconds and nanoseconds. `None`: no file.
 type Stamp = Option<(u64, u64, u64, i64, i64)>;
 
 impl HostResolvers {
-    /// Those of this host, without the addresses in `own`: asking ourselves would never end.
+    /// Uses the host's standard files. The agent's `own` addresses are excluded to avoid a forwarding loop.
     pub fn new(own: Vec<IpAddr>) -> HostResolvers {
         HostResolvers::at("/etc/resolv.conf".into(), "/run/systemd/resolve/resolv.conf".into(), own, LOOK_AGAIN_AFTER)
     }
@@ -69,8 +69,8 @@ fn stamp(path: &Path) -> Stamp {
     Some((meta.dev(), meta.ino(), meta.size(), meta.ctime(), meta.ctime_nsec()))
 }
 
-/// The resolvers that `host`, the text of a resolv.conf, means: never our `own` addresses, and instead of systemd's stub
-/// those behind it, if its file is there.
+/// The nameservers in `host` (the text of a resolv.conf), minus our `own` addresses. The systemd-resolved stub is
+/// replaced by its upstreams if `systemd` lists any.
 pub fn choose(host: &str, systemd: Option<&str>, own: &[IpAddr]) -> Vec<SocketAddr> {
     let behind_stub = systemd.map(nameservers).filter(|servers| !servers.is_empty());
     let mut chosen: Vec<SocketAddr> = Vec::new();

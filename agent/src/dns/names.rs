@@ -1,10 +1,10 @@
-//! What the services of one project are called, and the labels that stand for numbers.
+//! Maps DNS names to the services of one project, and parses numeric labels.
 //!
-//! Pure. `zone` fills it and looks names up in it; `service` keeps what its tasks call others.
+//! Pure. `zone` has one map per project; `service` has one for its Compose `links`.
 
 use std::collections::HashMap;
 
-/// Services by what they are called.
+/// Maps a name or alias to the service's index in the zone.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     /// Names of one label.
@@ -14,7 +14,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Names a service; whoever has the name keeps it.
+    /// Adds a name for a service. If the name is taken, the first entry wins.
     pub(super) fn insert(&mut self, name: &str, service: usize) {
         let names = if name.contains('.') { &mut self.long } else { &mut self.short };
         names.entry(name.as_bytes().into()).or_insert(service);
@@ -25,11 +25,11 @@ impl Names {
         names.get(name.as_bytes()).copied()
     }
 
-    /// The service that the last labels name, and how many labels are before it.
+    /// Matches a suffix of `labels` to a service. Returns its index and the number of labels before the suffix.
     pub(super) fn find(&self, labels: &[&[u8]]) -> Option<(usize, usize)> {
         if !self.long.is_empty() {
             let long = |before: usize| Some((*self.long.get(labels[before..].join(&b'.').as_slice())?, before));
-            // Of `1.mail.example` the slot is `1`; a port has two labels before its service.
+            // Up to two labels may precede the service: a slot (`1.mail.example`) or `_port._proto`.
             if let Some(found) = (0..labels.len().min(3)).find_map(long) {
                 return Some(found);
             }
@@ -38,8 +38,8 @@ impl Names {
         Some((*self.short.get(*service)?, rest.len()))
     }
 
-    /// Service and slot of a container by its name, `PROJECT-SERVICE-SLOT`, or by what it calls its host, `SERVICE-SLOT`:
-    /// members of a cluster tell each other that one.
+    /// Resolves a container name (`PROJECT-SERVICE-SLOT`) or hostname (`SERVICE-SLOT`) to service and slot. Clustered
+    /// applications advertise their hostname to their peers.
     pub(super) fn find_container(&self, project: &[u8], labels: &[&[u8]]) -> Option<(usize, u32)> {
         let of = |names: &HashMap<Box<[u8]>, usize>, name: &[u8]| {
             let dash = name.iter().rposition(|byte| *byte == b'-')?;

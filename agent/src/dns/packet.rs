@@ -1,4 +1,4 @@
-//! From the bytes of a query to the bytes of its reply.
+//! Decodes a DNS query and encodes its reply.
 //!
 //! Pure; never touches a socket. `server` and `tcp` call `respond` for every packet.
 
@@ -20,15 +20,15 @@ const OPT_BYTES: usize = 11;
 /// What to do with a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing: it is no query.
+    /// Send no reply: the packet is not a query.
     Drop,
-    /// Send what was written.
+    /// Send the reply in the output buffer.
     Reply,
-    /// Ask the host's resolvers; a reply over UDP may have so many bytes.
+    /// Forward the query upstream. `limit` is the maximum reply size in bytes.
     Forward { limit: usize },
 }
 
-/// Judges `packet` from `client` and writes the reply into `out`, which it clears first.
+/// Decides how to handle `packet` from `client`. Clears `out` and writes the reply, if any, into it.
 pub fn respond(
     zone: &Zone,
     client: Option<IpAddr>,
@@ -79,7 +79,7 @@ pub(super) fn respond_generally(
     }
 }
 
-/// Bytes a relayed reply may have: what the client offers, since the resolver's answer is not ours to shorten.
+/// Size limit for a forwarded reply. Follows the client's EDNS size, so upstream answers are not cut needlessly.
 fn forward_limit(transport: Transport, offered: Option<u16>) -> usize {
     match (transport, offered) {
         (Transport::Udp, Some(size)) => usize::from(size).clamp(UDP_PLAIN_MAX_BYTES, UDP_RELAYED_MAX_BYTES),
@@ -106,16 +106,16 @@ fn encode(query: &Message, rcode: ResponseCode, answer: Option<Answer>, limit: u
     let mut encoder = BinEncoder::new(out);
     encoder.set_max_size(u16::try_from(limit - reserved).unwrap_or(u16::MAX));
     if reply.emit(&mut encoder).is_err() {
-        return Step::Drop; // A question longer than 512 bytes does not exist; there is nothing to say to it.
+        return Step::Drop; // Unreachable in practice: a question always fits in 512 bytes.
     }
-    encoder.trim(); // What was begun and did not fit is still in the buffer.
+    encoder.trim(); // Removes a partly written record that did not fit.
     if let Some(edns) = &query.edns {
         push_opt(out, rcode.high(), edns.flags().dnssec_ok);
     }
     Step::Reply
 }
 
-/// A reply without records to a query that cannot be understood. It repeats the question if there is one to be read.
+/// Writes an error reply to a malformed or unsupported query, echoing the question if it can be parsed.
 fn bare(packet: &[u8], rcode: ResponseCode, out: &mut Vec<u8>) -> Step {
     if failure(packet, rcode, out) { Step::Reply } else { Step::Drop }
 }

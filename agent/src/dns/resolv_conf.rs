@@ -11,19 +11,18 @@ use super::SERVICE_DOMAIN;
 
 /// The file for containers of `project` on the node whose resolver is at `gateway`.
 ///
-/// `ndots:1`, which is also every resolver's default, is written out because images may be used to something else. With
-/// it `web`, `web.PROJECT` and `1.web` work for all of them, each in its own way:
-/// - a name without a dot (`web`) is tried with the search domains by glibc, musl and Go alike; the first is the
-///   project's, so that one question is enough;
-/// - a name with a dot (`web.PROJECT`, `1.web`, and every name of the world) is tried as written first by glibc and Go,
-///   and *only* as written by musl and busybox. Our server answers these short forms as they stand, so nobody needs the
-///   search list for them. With a larger `ndots` each name of the world would cost two useless questions before the
-///   right one, times two for AAAA, and `example.com` could be taken for a service of a project called `com`.
+/// `ndots:1` is the usual default, but is set explicitly in case an image expects another. `web`, `web.PROJECT` and
+/// `1.web` then resolve with every libc:
+/// - glibc, musl and Go append the search domains to a name without a dot (`web`). The project's domain is first, so
+///   one query is enough.
+/// - A name with a dot (`web.PROJECT`, `1.web`, any external name) is tried verbatim first by glibc and Go, and *only*
+///   verbatim by musl and busybox. Our server answers these short forms directly. A larger `ndots` would cost each
+///   external name two useless queries (four with AAAA), and `example.com` could match a project called `com`.
 ///
-/// The search domains of the host are left out: they would send our names' typing mistakes to foreign servers, and make
-/// an answer depend on the host. Those of the manifest come after ours, and its options after `ndots:1`: of two, resolvers
-/// take the last. Our resolver is the only one named, whatever the manifest says: some ask all at once and take whoever
-/// is first, and then a service's name would be answered by a server that does not know it.
+/// The host's search domains are omitted: they would leak mistyped service names to outside servers and make answers
+/// depend on the host. The manifest's search domains follow ours, and its options follow `ndots:1` (the last wins). Our
+/// server is the only nameserver, whatever the manifest says: some resolvers query all in parallel and take the first
+/// reply, which could come from a server that does not know the service.
 pub fn resolv_conf(gateway: IpAddr, project: &ProjectName, naming: &Naming) -> String {
     let ours = [format!("{project}.{SERVICE_DOMAIN}"), SERVICE_DOMAIN.to_owned()];
     let search: Vec<&str> = ours.iter().chain(&naming.search).map(String::as_str).collect();

@@ -1,6 +1,6 @@
-//! A node's resolver: its zone follows the endpoint table and what the node sees itself, its sockets follow the node's bridge.
+//! Rebuilds the DNS zone when endpoints or local tasks change, and rebinds the server when the bridge changes.
 //!
-//! Never decides what a name means. Spawned by the agent's composition root.
+//! Does no name lookups. Spawned by the agent's composition root.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::worker::View;
 /// Time after which an address that could not be bound is tried again.
 const BIND_AGAIN: Duration = Duration::from_secs(1);
 
-/// The zone is the server's table with this node's own view over it.
+/// Rebuilds the zone on each change: the endpoint table, overlaid with this node's view of its own tasks.
 pub async fn keep_zone(
     node: NodeId,
     mut table: watch::Receiver<Arc<EndpointTable>>,
@@ -48,7 +48,7 @@ pub async fn keep_zone(
     }
 }
 
-/// Answers names on the bridge's address once the bridge is there, and on another one when that changes.
+/// Runs the DNS server on the bridge's address once the bridge exists, and rebinds if the address changes.
 pub async fn run(
     mut accepted: watch::Receiver<Option<Arc<AssignmentSet>>>,
     mut view: watch::Receiver<View>,
@@ -62,7 +62,7 @@ pub async fn run(
     let mut before: Option<Arc<AssignmentSet>> = None;
     loop {
         let set = accepted.borrow_and_update().clone();
-        // The view changes with each state of each task; what the manifest gives to them does not.
+        // This loop wakes on every task state change; per-task DNS servers change only with the assignment set.
         if set.as_ref().map(Arc::as_ptr) != before.as_ref().map(Arc::as_ptr) {
             own_servers.send_replace(Arc::new(set.as_deref().map(own_servers_of).unwrap_or_default()));
             before.clone_from(&set);
@@ -110,7 +110,7 @@ fn bind(
     DnsServer::bind(config, zone).map_err(|error| format!("names are not answered on this node: {error}"))
 }
 
-/// The resolvers that the manifest gives to single tasks, by the tasks' addresses.
+/// The custom DNS servers (Compose `dns:`) of the tasks that have any, by task address.
 fn own_servers_of(set: &AssignmentSet) -> OwnServers {
     let with_own = set.tasks.values().filter(|a| !a.container.naming.servers.is_empty());
     let of_task = |a: &Assignment| -> Vec<SocketAddr> {

@@ -1,12 +1,10 @@
-//! Do this node's containers reach its resolver? A firewall of the host may drop what they send, and nobody would say why
-//! names are not found.
+//! Detects a host firewall that drops the containers' DNS queries, which would otherwise be hard to diagnose.
 //!
-//! # Flow
-//! A thread goes into the network of a container that runs and asks, as the container would. Only if the host itself has an
-//! answer and the container has none, something is between them, and the operator is told what lets it through.
+//! A thread queries the node's DNS server from the host, then from a running container's network namespace. If only the
+//! host gets a reply, the operator is shown the firewall rule to add.
 //!
-//! Never reads or changes a rule of a firewall. Says nothing where it cannot look: without the right to enter a container's
-//! network, or before one runs. Spawned by the agent's composition root.
+//! Never reads or changes firewall rules. Reports nothing while no container runs, or without permission to enter its
+//! namespace. Spawned by the agent's composition root.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -22,18 +20,18 @@ use tokio::sync::{oneshot, watch};
 use crate::runtime::{ContainerRuntime, SeenState};
 use crate::worker::View;
 
-/// Time between two looks while names are answered: a firewall may be switched on at any time.
+/// Probe interval while DNS works: a firewall may be enabled at any time.
 const EVERY: Duration = Duration::from_secs(60);
-/// The same while they are not, or nothing could be found out.
+/// Probe interval after a failed or inconclusive probe.
 const AGAIN: Duration = Duration::from_secs(2);
-/// Questions without an answer that are enough, and how long each is waited for. Any answer takes far less than a millisecond.
+/// Attempts per probe, and the timeout of each. A reply normally takes far less than a millisecond.
 const QUESTIONS: u32 = 3;
 const ANSWER_WITHIN: Duration = Duration::from_millis(250);
 
-/// The address of `localhost`, which every resolver of ours knows (RFC 1035 section 4.1).
+/// An A query for `localhost`, which our server always answers (format: RFC 1035 section 4.1).
 const QUESTION: [u8; 27] = *b"\x77\x79\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x09localhost\x00\x00\x01\x00\x01";
 
-/// Looks again and again, and tells in `problem` what is wrong; empty while nothing is. Never returns.
+/// Probes forever and publishes the diagnosis in `problem`, which is empty while DNS works.
 pub async fn run(
     accepted: watch::Receiver<Option<Arc<AssignmentSet>>>,
     mut view: watch::Receiver<View>,
@@ -57,13 +55,13 @@ pub async fn run(
         }
         tokio::select! {
             () = tokio::time::sleep(if is_reached == Some(true) { EVERY } else { AGAIN }) => {}
-            // The first container is looked at as soon as it runs.
+            // Probe as soon as the first container runs.
             Ok(()) = view.changed(), if is_reached.is_none() => {}
         }
     }
 }
 
-/// Does a container get an answer? `None`: it is not known.
+/// Whether a container can reach the DNS server; `None` if that cannot be determined.
 async fn is_answered(
     set: &AssignmentSet,
     view: &watch::Receiver<View>,
@@ -87,28 +85,28 @@ async fn is_answered(
     None
 }
 
-/// What the host and a process in another network hear, in a thread of its own: it does not come back from there.
+/// Queries from the host, then from the network namespace of `process`, on a throwaway thread that stays in it.
 async fn ask_both(process: i64, resolver: SocketAddr) -> Option<bool> {
     let (say, heard) = oneshot::channel();
     let ask = move || {
         let from_there = || {
             let network = File::open(format!("/proc/{process}/ns/net")).ok()?;
-            // The host is asked first: a resolver that does not run says nothing of firewalls.
+            // If the DNS server does not even answer the host, the probe proves nothing about firewalls.
             if !answers(resolver) {
                 return None;
             }
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).ok()?;
-            // One that has just ended has no network any more.
+            // A container that has just exited has lost its address; that is not a firewall problem.
             answers(resolver).then_some(true).or_else(|| has_address().then_some(false))
         };
-        // Whoever asked may have gone.
+        // The caller may have been cancelled.
         let _ = say.send(from_there());
     };
     std::thread::Builder::new().name("names-self-test".to_owned()).spawn(ask).ok()?;
     heard.await.ok().flatten()
 }
 
-/// Has this network a way to anywhere? Routes are made with the container's address.
+/// Whether this thread's network namespace has a route, which it does as long as the container has an address.
 fn has_address() -> bool {
     let routes = std::fs::read_to_string("/proc/thread-self/net/route").unwrap_or_default();
     routes.lines().count() > 1
@@ -125,13 +123,13 @@ fn answers(resolver: SocketAddr) -> bool {
     (0..QUESTIONS).any(|_| ask().is_ok())
 }
 
-/// Is the host's firewall ufw's?
+/// Whether the ufw firewall is enabled.
 fn has_ufw() -> bool {
     let settings = std::fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
     settings.lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes"))
 }
 
-/// What is wrong, and the command that mends it.
+/// The warning for the operator, with the command that opens the firewall.
 fn advice(network: &NodeNetwork, has_ufw: bool) -> String {
     let NodeNetwork { subnet, prefix, gateway } = network;
     let port = super::PORT;

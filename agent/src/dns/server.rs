@@ -1,8 +1,8 @@
-//! The sockets of the resolver: UDP here, TCP in `tcp`.
+//! The DNS server's sockets: UDP here, TCP in `tcp`.
 //!
-//! Flow: packet in, `packet::respond` against the zone of this moment, packet out. Only a relayed query gets a task.
-//! Guarantees: a new zone is seen by the very next query. Assumption: the address is already on an interface; whoever
-//! calls `bind` before the bridge is up gets an error and tries again.
+//! Flow: each packet is answered inline by `packet::respond`; only a forwarded query spawns a task.
+//! Guarantees: the next query after a zone update sees the new zone.
+//! Assumptions: the address is on an interface. Before the bridge is up, `bind` fails and the caller retries.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -22,31 +22,29 @@ use super::tcp;
 use super::upstream::{OwnServers, Resolvers, Upstreams};
 use super::zone::Zone;
 
-/// Bytes read of a datagram: longer queries do not exist, and the rest of one is refused as malformed.
+/// No valid query is longer; a longer datagram is cut off and rejected as malformed.
 const DATAGRAM_MAX_BYTES: usize = 4_096;
-/// Bytes the kernel may hold for a socket that is behind: some thousand queries, as far as its limit allows.
+/// `SO_RCVBUF`: a backlog of a few thousand queries, subject to the kernel's limit.
 const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
-/// Sockets that share the UDP port at most, each with its task.
+/// Maximum number of `SO_REUSEPORT` sockets on the UDP port, each served by its own task.
 const UDP_SOCKETS_MAX: usize = 4;
-/// How often a port that is free for TCP is looked for, when any port will do.
+/// With port 0: attempts to find a port that is free for both TCP and UDP.
 const ANY_PORT_ATTEMPTS: usize = 16;
-/// Pause after the kernel refuses to receive.
+/// Pause after a receive error.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 pub struct DnsConfig {
     /// Address and port to listen on; port 0 takes any free one.
     pub address: SocketAddr,
-    /// Who is asked for names that are not ours.
+    /// Upstream servers for names outside the cluster.
     pub resolvers: Resolvers,
-    /// Whose queries are answered, besides those from loopback and the node's own address; empty: everyone's. An open
-    /// resolver is a tool for attacking others.
+    /// Subnets allowed to query, besides this host; empty allows all. An open resolver can be abused for attacks.
     pub clients: Vec<Cidr>,
-    /// Who is asked instead for single clients.
+    /// Per-client overrides of `resolvers` (Compose `dns:`).
     pub own_servers: watch::Receiver<Arc<OwnServers>>,
 }
 
-/// A bound resolver.
 #[derive(Debug)]
 pub struct DnsServer {
     address: SocketAddr,
@@ -76,7 +74,7 @@ impl DnsServer {
         self.address
     }
 
-    /// Answers until `stop`; then ends relayed queries and connections, too.
+    /// Serves until `stop`, which also cancels forwarded queries and open connections.
     pub async fn run(self, stop: CancellationToken) {
         let tasks = TaskTracker::new();
         for socket in self.udp {
@@ -160,7 +158,7 @@ fn try_bind_both(wanted: SocketAddr) -> std::io::Result<Bound> {
     listener.listen(128)?;
     let tcp = TcpListener::from_std(listener.into())?;
     let address = tcp.local_addr()?;
-    // Sockets that share a port would also share it with a second agent; a first one that does not, notices it.
+    // Bind once without `SO_REUSEPORT` to detect a second agent, which would otherwise silently share the port.
     socket(address, Type::DGRAM)?.bind(&address.into())?;
     let count = std::thread::available_parallelism().map_or(1, usize::from).min(UDP_SOCKETS_MAX);
     let udp = (0..count).map(|_| udp_socket(address)).collect::<std::io::Result<_>>()?;

@@ -1,6 +1,6 @@
-//! What the sockets of the resolver share: the zone, the way to other resolvers, and who may ask.
+//! State shared by the DNS server's sockets: the zone, the upstreams and the allowed clients.
 //!
-//! Never answers. `server` makes it, `server` and `tcp` ask it for each query.
+//! Created by `server`; read by `server` and `tcp` for each query.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use super::upstream::{OwnServers, Upstreams};
 use super::zone::Zone;
 
-/// What all sockets share.
 #[derive(Debug)]
 pub(super) struct ServerState {
     pub(super) zone: watch::Receiver<Arc<Zone>>,
@@ -24,14 +23,14 @@ pub(super) struct ServerState {
 }
 
 impl ServerState {
-    /// The resolvers of this client alone; empty when it has none. Never ourselves: that would not end.
+    /// The client's custom upstreams (Compose `dns:`), if any. Excludes this server, to avoid a forwarding loop.
     pub(super) fn own_servers(&self, client: IpAddr) -> Vec<SocketAddr> {
         let all = self.own_servers.borrow();
         let of_client = all.get(&client).into_iter().flatten();
         of_client.filter(|server| **server != self.own).copied().collect()
     }
 
-    /// May `client` ask?
+    /// Whether `client` is allowed to query this server.
     pub(super) fn serves(&self, client: IpAddr) -> bool {
         if self.clients.is_empty() || client.is_loopback() || client == self.own.ip() {
             return true;
@@ -41,12 +40,12 @@ impl ServerState {
     }
 }
 
-/// A query of the host itself may come from any of its addresses: Docker masquerades those sent from the bridge's.
+/// The host's own queries may come from any of its addresses, because Docker masquerades the bridge's address.
 fn is_of_this_host(address: IpAddr) -> bool {
     std::net::UdpSocket::bind((address, 0)).is_ok()
 }
 
-/// Where the order of answers begins: not the same after each start, nor on each socket.
+/// A random start for the round-robin order of records, so that it differs between restarts and sockets.
 pub(super) fn first_seed() -> u32 {
     getrandom::u32().unwrap_or_default()
 }

@@ -1,7 +1,6 @@
-//! One service's answers: which addresses its name has, for whom, and in which order.
+//! The DNS data of one service: which addresses each client gets, and in which order.
 //!
-//! Pure. `zone` fills it from the endpoint table and finds it by name, `answer` and `fast` write what it chooses, the
-//! forwarder connects to its targets.
+//! Pure. Built by `zone` from the endpoint table; read by `answer`, `fast` and the port forwarder.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -13,21 +12,19 @@ use proto::spec::Protocol;
 
 use super::names::{Names, slot_number};
 
-/// Records of one answer: what one message over TCP holds, with room for the rest. A larger service shows another part
-/// of itself in each answer.
+/// Keeps an answer within one TCP message. A larger service returns a different subset each time.
 pub const ANSWER_RECORDS_MAX: usize = 1_000;
-/// The label before a service's name that asks for all of its tasks.
+/// `tasks.SERVICE` resolves to all running tasks, ready or not.
 const TASKS_LABEL: &[u8] = b"tasks";
 
 #[derive(Debug, Default)]
 pub struct Service {
     pub(super) project: Box<[u8]>,
-    /// What its own tasks call others.
+    /// Aliases for other services (Compose `links`), visible only to this service's tasks.
     pub(super) links: Names,
     ports: Vec<NamedPort>,
-    /// Of tasks that are ready.
     ready: Members,
-    /// Of all that run, the ready ones among them.
+    /// All running tasks, including the ready ones.
     running: Members,
     slots: BTreeMap<u32, SlotName>,
     near: Vec<IpAddr>,
@@ -35,14 +32,14 @@ pub struct Service {
     states: HashMap<IpAddr, EndpointState>,
 }
 
-/// Some of a service's tasks.
+/// A subset of a service's tasks.
 #[derive(Debug, Default)]
 struct Members {
     addresses: Addresses,
     slots: Vec<u32>,
 }
 
-/// One slot's answers.
+/// The DNS name and addresses of one replica slot.
 #[derive(Debug)]
 pub struct SlotName {
     pub(super) name: Name,
@@ -53,13 +50,11 @@ pub struct SlotName {
 /// Addresses by family, in the order of slots.
 #[derive(Debug, Default)]
 pub struct Addresses {
-    /// For A.
     pub v4: Vec<Ipv4Addr>,
-    /// For AAAA.
     pub v6: Vec<Ipv6Addr>,
 }
 
-/// What a slot without a task has.
+/// The answer for a slot without a task.
 static NO_ADDRESSES: Addresses = Addresses { v4: Vec::new(), v6: Vec::new() };
 
 /// Addresses to answer with.
@@ -69,19 +64,19 @@ pub struct Choice<'a> {
     first: Option<IpAddr>,
 }
 
-/// A task that asks: its address and its service.
+/// The task that sent a query.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Asker<'a> {
     pub(super) address: IpAddr,
     pub(super) service: &'a Service,
 }
 
-/// What a name means.
+/// The result of a name lookup.
 #[derive(Debug)]
 pub enum NameMeaning<'a> {
     /// A service, all its tasks, or one of them.
     Addresses(Choice<'a>),
-    /// A port of a service.
+    /// The SRV name of a service's port.
     Port(&'a Service, u16),
     /// The reverse name of a task's address.
     Reverse(&'a Name),
@@ -89,30 +84,29 @@ pub enum NameMeaning<'a> {
     Localhost,
     /// The zone itself.
     Apex,
-    /// A name without records of its own but with names below it, or one of a slot without a task.
+    /// A name that has no records, but has names below it (NODATA).
     Exists,
-    /// A name in our zone that means nothing.
+    /// An unknown name in the cluster's zone (NXDOMAIN).
     Nothing,
-    /// A name that others answer.
+    /// An external name, to be forwarded upstream.
     Outside,
 }
 
 // === impl Service ===
 
 impl Service {
-    /// One without tasks.
     pub(super) fn new(key: &ServiceKey, ports: Vec<NamedPort>) -> Service {
         Service { project: key.project.as_str().as_bytes().into(), ports, ..Service::default() }
     }
 
-    /// Adds a task; they come in the order of slots. `is_near`: it is on this node.
+    /// Adds a task. Must be called in slot order. `is_near`: the task runs on this node.
     pub(super) fn add(&mut self, endpoint: &Endpoint, state: EndpointState, name: Name, is_near: bool) {
         for address in &endpoint.addresses {
             self.states.insert(*address, state);
         }
         let slot = endpoint.slot.0;
         let entry = self.slots.entry(slot).or_insert(SlotName { name, addresses: Addresses::default(), state });
-        // Two tasks share a slot while one replaces the other: the slot's name is the ready one's, if there is one.
+        // During a replacement two tasks share a slot. Its name resolves to the one that is closer to ready.
         if rank(state) > rank(entry.state) {
             entry.addresses = Addresses::default();
             entry.state = state;
@@ -130,7 +124,7 @@ impl Service {
         }
     }
 
-    /// What the labels before the service's name mean.
+    /// Resolves the labels in front of the service's name: none, `tasks`, a slot number or `_port._proto`.
     pub(super) fn find(&self, labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {
         match labels {
             [] => NameMeaning::Addresses(self.choice(asker)),
@@ -148,8 +142,8 @@ impl Service {
         }
     }
 
-    /// One's own service is all that run, oneself first: a check judges the container it runs in, a server can bind to its
-    /// name, and members find each other before any of them is ready.
+    /// A task that looks up its own service gets all running tasks, itself first. So a health check hits its own
+    /// container, a server can bind to its service name, and peers find each other before any is ready.
     fn choice(&self, asker: Option<Asker<'_>>) -> Choice<'_> {
         match asker.filter(|asker| std::ptr::eq(asker.service, self)) {
             Some(own) => Choice { all: &self.running.addresses, first: Some(own.address) },
@@ -157,12 +151,11 @@ impl Service {
         }
     }
 
-    /// The ready ones; all that run while there are none.
+    /// The ready tasks or, if none is ready, all running tasks.
     fn answered(&self) -> &Members {
         if self.ready.slots.is_empty() { &self.running } else { &self.ready }
     }
 
-    /// The task in a slot.
     pub(super) fn slot(&self, slot: u32) -> NameMeaning<'_> {
         let all = self.slots.get(&slot).map_or(&NO_ADDRESSES, |slot| &slot.addresses);
         NameMeaning::Addresses(Choice { all, first: None })
@@ -183,7 +176,7 @@ impl Service {
         &self.ready.addresses
     }
 
-    /// Slots whose tasks the service's name has, in order.
+    /// The slots that the service's name resolves to, in order.
     pub(super) fn answered_slots(&self) -> impl ExactSizeIterator<Item = Option<&SlotName>> + Clone {
         self.answered().slots.iter().map(|slot| self.slots.get(slot))
     }
@@ -231,26 +224,25 @@ fn rank(state: EndpointState) -> u8 {
 // === impl Choice ===
 
 impl<'a> Choice<'a> {
-    /// Those for A, beginning with the `seed`-th.
+    /// The IPv4 addresses, rotated by `seed`.
     pub(super) fn v4(self, seed: u32) -> impl ExactSizeIterator<Item = Ipv4Addr> + use<'a> {
         let first = self.first.and_then(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None });
         ordered(&self.all.v4, placed(first, &self.all.v4), seed)
     }
 
-    /// Those for AAAA.
+    /// The IPv6 addresses, rotated by `seed`.
     pub(super) fn v6(self, seed: u32) -> impl ExactSizeIterator<Item = Ipv6Addr> + use<'a> {
         let first = self.first.and_then(|ip| if let IpAddr::V6(ip) = ip { Some(ip) } else { None });
         ordered(&self.all.v6, placed(first, &self.all.v6), seed)
     }
 }
 
-/// The first one and where it is among the items: behind them if it is none of them.
+/// Pairs `first` with its index in `items`, or with `items.len()` if it is not among them.
 fn placed<T: Copy + PartialEq>(first: Option<T>, items: &[T]) -> Option<(T, usize)> {
     first.map(|first| (first, items.iter().position(|item| *item == first).unwrap_or(items.len())))
 }
 
-/// At most `ANSWER_RECORDS_MAX` of the items, in their order, beginning with the `seed`-th; before them the first one, if
-/// there is one.
+/// Yields `first`, if given, then the other items rotated by `seed`; at most `ANSWER_RECORDS_MAX` in total.
 pub(super) fn ordered<T: Copy>(items: &[T], first: Option<(T, usize)>, seed: u32) -> impl ExactSizeIterator<Item = T> {
     let place = first.map_or(items.len(), |(_, place)| place);
     let (before, others) = (usize::from(first.is_some()), items.len() - usize::from(place < items.len()));

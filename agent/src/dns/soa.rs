@@ -1,6 +1,6 @@
-//! The SOA record of the cluster's zone: negative answers carry it, so that resolvers know how long to remember them.
+//! The SOA record of the cluster's zone. Negative answers carry it to tell resolvers how long to cache them.
 //!
-//! Pure. `zone` keeps its bytes for `fast`, `answer` its records.
+//! Pure. `answer` uses the record; `zone` stores its encoding for `fast`.
 
 use hickory_proto::rr::rdata::SOA;
 use hickory_proto::rr::{Name, RData, Record};
@@ -17,7 +17,7 @@ pub(super) fn soa_record(serial: u32) -> Record {
     Record::from_rdata(label(b""), DNS_TTL_S, RData::SOA(soa))
 }
 
-/// The same as it goes over the wire, its names not compressed.
+/// The SOA record in wire format, without name compression.
 pub(super) fn soa_bytes(serial: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut encoder = BinEncoder::new(&mut bytes);

@@ -1,6 +1,6 @@
-//! Queries over connections: several on each, answered as they are ready (RFC 7766).
+//! DNS over TCP, with pipelined queries and out-of-order replies (RFC 7766).
 //!
-//! Never waits for a slow client without a limit. `server` spawns it.
+//! Every wait for a client has a timeout. Spawned by `server`.
 
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
@@ -18,19 +18,17 @@ use tokio_util::task::TaskTracker;
 use super::packet::{Step, Transport, respond};
 use super::server_state::{ServerState, first_seed};
 
-/// How long a connection may be silent; also how long a client may take to read a reply.
+/// Idle timeout of a connection, and write timeout of a reply.
 pub const IDLE: Duration = Duration::from_secs(10);
-/// Connections at a time.
 pub const CONNECTIONS_MAX: usize = 256;
-/// Connections of one client at a time: one container cannot take them all.
+/// Keeps one container from using up all connections.
 pub const CONNECTIONS_PER_CLIENT_MAX: usize = 32;
-/// Relayed queries of one connection at a time; more are not read.
+/// Forwarded queries in flight per connection. Reading pauses at this limit.
 const RELAYED_MAX: usize = 32;
 /// Bytes of replies collected before they are written.
 const WRITE_MAX_BYTES: usize = 128 << 10;
-/// Bytes asked of the kernel at a time.
 const READ_BYTES: usize = 4 << 10;
-/// Pause after the kernel refuses a connection, for want of file descriptors mostly.
+/// Pause after `accept` fails, usually because file descriptors ran out.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) async fn serve(
@@ -60,7 +58,7 @@ pub(super) async fn serve(
     }
 }
 
-/// A connection's place among those allowed; given back when dropped.
+/// Counts one connection against the total and per-client limits until dropped.
 struct ConnectionPermit {
     shared: Arc<ServerState>,
     client: IpAddr,
@@ -112,8 +110,7 @@ impl Connection {
         Connection { place, stream, received, replies, relayed, seed: first_seed() }
     }
 
-    /// Answers until the client closes, is silent for too long or does not read. Bytes of an unfinished query do not
-    /// count as a sign of life.
+    /// Serves until the client closes, goes idle or stops reading. A partial query does not reset the idle timer.
     async fn serve(mut self) {
         let mut ended = false;
         let mut deadline = Instant::now() + IDLE;
@@ -143,7 +140,7 @@ impl Connection {
         }
     }
 
-    /// Judges the queries that are complete, until enough replies are collected or enough queries are relayed.
+    /// Handles the complete queries in the buffer, up to the limits on buffered replies and forwarded queries.
     fn answer_received(&mut self) {
         let mut read = 0;
         let mut reply = Vec::new();
@@ -173,7 +170,7 @@ impl Connection {
     }
 }
 
-/// The first complete message of `bytes` and how many bytes it takes with its length.
+/// The first complete message in `bytes`, and its size including the length prefix.
 fn frame(bytes: &[u8]) -> Option<(&[u8], usize)> {
     let (length, rest) = bytes.split_first_chunk::<2>()?;
     let length = usize::from(u16::from_be_bytes(*length));

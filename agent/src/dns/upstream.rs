@@ -1,6 +1,6 @@
-//! Relays what is not ours to the host's resolvers, byte for byte but for the id.
+//! Forwards queries for external names to upstream DNS servers, unchanged except for the query id.
 //!
-//! Never decodes a record and never caches. The listeners call `Upstreams::ask` for each query that the zone leaves alone.
+//! Never decodes a record and never caches. The listeners call `Upstreams::ask`.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,32 +21,31 @@ use super::wire::{HEADER_BYTES, Transport, UDP_RELAYED_MAX_BYTES, failure, quest
 pub const REPLY_WITHIN: Duration = Duration::from_secs(2);
 /// Queries that may wait for resolvers at a time: bounds memory and sockets.
 pub const OUTSTANDING_MAX: usize = 1_024;
-/// Resolvers asked for one query: what glibc asks, too.
+/// Upstreams tried per query; the same limit as glibc's.
 const RESOLVERS_ASKED_MAX: usize = 3;
 
 /// Where resolvers are taken from.
 #[derive(Debug)]
 pub enum Resolvers {
-    /// These, as the operator wrote them.
+    /// An explicitly configured list.
     Fixed(Vec<SocketAddr>),
-    /// Those of the host.
+    /// The nameservers in the host's resolv.conf.
     Host(Box<HostResolvers>),
 }
 
-/// Resolvers of single clients, instead of those for all, by the client's address.
+/// Per-client upstreams (Compose `dns:`) that replace the default ones, by client address.
 pub type OwnServers = HashMap<IpAddr, Vec<SocketAddr>>;
 
-/// The way to the resolvers.
+/// The client for the upstream DNS servers.
 #[derive(Debug)]
 pub struct Upstreams {
     resolvers: Resolvers,
     outstanding: Semaphore,
-    /// Number of the resolver that answered last: a dead first one costs its timeout once, not for each query.
+    /// Index of the upstream that answered last. It is tried first, so a dead one costs its timeout only once.
     preferred: AtomicUsize,
 }
 
 impl Upstreams {
-    /// A way to `resolvers` for `OUTSTANDING_MAX` queries at a time.
     pub fn new(resolvers: Resolvers) -> Upstreams {
         Upstreams { resolvers, outstanding: Semaphore::new(OUTSTANDING_MAX), preferred: AtomicUsize::new(0) }
     }
@@ -56,8 +55,8 @@ impl Upstreams {
         Upstreams { outstanding: Semaphore::new(max), ..Upstreams::new(resolvers) }
     }
 
-    /// The reply to `query`, at most `limit` bytes when it goes over UDP; SERVFAIL when no resolver gives one.
-    /// `own`: the resolvers of this client alone; empty when it has none.
+    /// Forwards `query` and returns the reply (over UDP, at most `limit` bytes), or SERVFAIL if there is none. `own`,
+    /// if not empty, replaces the default upstreams.
     pub async fn ask(&self, query: &[u8], transport: Transport, limit: usize, own: &[SocketAddr]) -> Vec<u8> {
         let relayed = match self.outstanding.try_acquire() {
             Ok(_permit) if !own.is_empty() => relay(query, transport, own, 0, |_| ()).await,
@@ -76,8 +75,7 @@ impl Upstreams {
         reply
     }
 
-    /// Asks one resolver after the other. One that is unable or unwilling is passed over; its word counts if there is
-    /// no better one.
+    /// Tries the upstreams in turn. SERVFAIL, NOTIMP or REFUSED is returned only if no other upstream does better.
     async fn relay(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let servers = match &self.resolvers {
             Resolvers::Fixed(servers) => servers.clone(),
@@ -88,7 +86,7 @@ impl Upstreams {
     }
 }
 
-/// Asks `servers` from number `first` on; `answered` is told the number of the one that answered.
+/// Tries `servers` starting at index `first`, and calls `answered` with the index of the one that answered.
 async fn relay(
     query: &[u8],
     transport: Transport,
@@ -116,7 +114,7 @@ fn is_refusal(reply: &[u8]) -> bool {
     matches!(reply[3] & 0x0f, 2 | 4 | 5)
 }
 
-/// Leaves the header and the question, and says that there was more.
+/// Cuts the reply down to header and question, and sets the TC flag.
 fn truncate(reply: &mut Vec<u8>) {
     let end = question(reply).map_or(HEADER_BYTES, |q| HEADER_BYTES + q.len());
     reply.truncate(end);
@@ -124,7 +122,7 @@ fn truncate(reply: &mut Vec<u8>) {
     reply[6..HEADER_BYTES].fill(0);
 }
 
-/// One resolver's reply. A client that came over TCP wants the whole answer, so a truncated one is asked for again.
+/// Queries one upstream over UDP. Retries a truncated reply over TCP if the client used TCP.
 async fn exchange(query: &[u8], server: SocketAddr, transport: Transport) -> io::Result<Vec<u8>> {
     let mut query = query.to_vec();
     getrandom::fill(&mut query[..2]).map_err(|error| io::Error::other(error.to_string()))?;
@@ -140,8 +138,7 @@ async fn within(exchange: impl Future<Output = io::Result<Vec<u8>>>) -> io::Resu
     timeout(REPLY_WITHIN, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// A new socket for each query, so that its port is one more thing a forger must guess; whatever does not answer this
-/// query is passed over.
+/// Uses a new source port for each query, to make spoofing harder. Ignores replies that do not match the query.
 async fn exchange_udp(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     let any: SocketAddr =
         if server.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };

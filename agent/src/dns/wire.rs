@@ -4,29 +4,25 @@
 
 use hickory_proto::op::ResponseCode;
 
-/// Bytes of a DNS header.
 pub const HEADER_BYTES: usize = 12;
-/// Bytes a reply over UDP may have when the query has no EDNS (RFC 1035 section 4.2.1).
+/// Maximum UDP reply size without EDNS (RFC 1035 section 4.2.1).
 pub const UDP_PLAIN_MAX_BYTES: usize = 512;
-/// Bytes a reply over UDP may have at all: what passes every path unfragmented (DNS flag day 2020).
+/// Maximum UDP reply size with EDNS, chosen to avoid IP fragmentation (DNS flag day 2020).
 pub const UDP_MAX_BYTES: usize = 1_232;
-/// Bytes a relayed reply over UDP may have at all: the size that resolvers offer by habit.
+/// Maximum size of a forwarded UDP reply: the EDNS size that resolvers commonly advertise.
 pub const UDP_RELAYED_MAX_BYTES: usize = 4_096;
-/// Bytes of a name at most, its last zero included.
+/// Includes the terminating zero byte.
 pub(super) const NAME_MAX_BYTES: usize = 255;
 /// The highest EDNS version there is.
 pub(super) const EDNS_VERSION: u8 = 0;
 
-/// How a query came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// As a datagram: replies are small.
     Udp,
-    /// Over a connection.
     Tcp,
 }
 
-/// Bytes a reply may have, given the size that the query's EDNS offers.
+/// Maximum reply size in bytes, given the EDNS size that the query advertises.
 pub(super) fn limit(transport: Transport, offered: Option<u16>) -> usize {
     match (transport, offered) {
         (Transport::Tcp, _) => usize::from(u16::MAX),
@@ -35,7 +31,7 @@ pub(super) fn limit(transport: Transport, offered: Option<u16>) -> usize {
     }
 }
 
-/// Appends an OPT record to a finished reply and counts it.
+/// Appends an OPT record to a finished reply and increments the header's additional count.
 pub(super) fn push_opt(out: &mut Vec<u8>, rcode_high: u8, dnssec_ok: bool) {
     let [size_high, size_low] = (UDP_MAX_BYTES as u16).to_be_bytes();
     let flags = if dnssec_ok { 0x80 } else { 0 };
@@ -44,8 +40,8 @@ pub(super) fn push_opt(out: &mut Vec<u8>, rcode_high: u8, dnssec_ok: bool) {
     out[10..HEADER_BYTES].copy_from_slice(&additional.to_be_bytes());
 }
 
-/// Writes a reply without records to `packet`; false when that is not even a header. Stub resolvers discard a reply
-/// that does not repeat their question.
+/// Writes an error reply to `packet`; returns false if `packet` is shorter than a header. Echoes the question, because
+/// stub resolvers discard replies that do not.
 pub(super) fn failure(packet: &[u8], rcode: ResponseCode, out: &mut Vec<u8>) -> bool {
     let Some(header) = packet.first_chunk::<HEADER_BYTES>() else { return false };
     let question = if header[4..6] == [0, 1] { question(packet) } else { None };
@@ -57,8 +53,8 @@ pub(super) fn failure(packet: &[u8], rcode: ResponseCode, out: &mut Vec<u8>) -> 
     true
 }
 
-/// The bytes of the first question: its name, without compression, its type and its class. A name of more than 255 bytes
-/// is none (RFC 1035 section 2.3.4): repeating it could make a reply longer than may go over UDP.
+/// The bytes of the first question: uncompressed name, type and class. `None` for a name over 255 bytes (RFC 1035
+/// section 2.3.4), since echoing it could exceed the UDP size limit.
 pub(super) fn question(packet: &[u8]) -> Option<&[u8]> {
     let mut at = HEADER_BYTES;
     loop {

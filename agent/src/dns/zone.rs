@@ -1,7 +1,6 @@
-//! The names of the cluster as this node sees them: the endpoint table with the node's own view of its own tasks over it.
+//! The cluster's DNS zone on this node: the endpoint table, overlaid with the node's view of its own tasks.
 //!
-//! Built whole from its inputs and never changed after; never touches the wire, a clock or a socket. `answer` and `fast`
-//! ask it for names, the forwarder for ready addresses, the composition root builds it.
+//! Immutable and pure. Built by `resolver`; `answer` and `fast` look up names, the forwarder ready addresses.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -15,27 +14,24 @@ use super::service::{Asker, NameMeaning, Service};
 use super::soa::soa_bytes;
 use super::{SERVICE_LABEL, ZONE_LABELS};
 
-/// What a node itself knows of one of its tasks.
+/// The locally observed state of one of this node's tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnEndpoint {
-    /// May it be answered?
     pub state: EndpointState,
-    /// The incarnation the state is about.
     pub incarnation: u32,
-    /// The sequence of the status that says so.
+    /// Sequence number of the status report that carries this state.
     pub sequence: u64,
 }
 
-/// What a node itself knows of all its tasks.
+/// The locally observed state of this node's tasks, which may be newer than the endpoint table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OwnView {
-    /// Tasks it observes.
     pub endpoints: BTreeMap<TaskId, OwnEndpoint>,
-    /// Tasks it knows to be stopped: not answered, whatever the table says.
+    /// Stopped tasks. Left out of DNS even if the endpoint table still lists them.
     pub stopped: BTreeSet<TaskId>,
 }
 
-/// All names that can be answered without asking anyone.
+/// All names that this node answers without forwarding.
 #[derive(Debug, Default)]
 pub struct Zone {
     services: Vec<Service>,
@@ -45,7 +41,7 @@ pub struct Zone {
     soa_wire: Vec<u8>,
 }
 
-/// Whose an address is.
+/// The task that owns an IP address.
 #[derive(Debug)]
 struct Holder {
     task: TaskId,
@@ -56,8 +52,8 @@ struct Holder {
 // === impl Zone ===
 
 impl Zone {
-    /// The zone of `table` as `node` sees it. A task of `node` has the state of `own` unless the table's
-    /// (incarnation, sequence) is newer; a task that `own` knows to be stopped has no name.
+    /// Builds the zone for `node`. A local task takes its state from `own`, unless the table's (incarnation, sequence)
+    /// is newer. Tasks in `own.stopped` are left out.
     pub fn new(table: &EndpointTable, node: NodeId, own: &OwnView) -> Zone {
         let mut zone = Zone { serial: u32::try_from(table.revision.0 & 0xffff_ffff).unwrap_or(0), ..Zone::default() };
         zone.soa_wire = soa_bytes(zone.serial);
@@ -108,7 +104,7 @@ impl Zone {
         service
     }
 
-    /// Notes whose the addresses are. Should two tasks claim one, the younger has it.
+    /// Records the endpoint as the owner of its addresses. If two tasks claim an address, the newer task wins.
     fn hold(&mut self, service: usize, endpoint: &Endpoint, name: &Name) {
         for address in &endpoint.addresses {
             let holder = Holder { task: endpoint.task, service, slot_name: name.clone() };
@@ -121,7 +117,7 @@ impl Zone {
         }
     }
 
-    /// The version of the table it was built from, for SOA.
+    /// The SOA serial: the revision of the endpoint table.
     pub(super) fn serial(&self) -> u32 {
         self.serial
     }
@@ -131,13 +127,12 @@ impl Zone {
         &self.soa_wire
     }
 
-    /// The service called `key`.
     pub fn service(&self, key: &ServiceKey) -> Option<&Service> {
         let at = self.projects.get(key.project.as_str().as_bytes())?.get(&key.service.in_dns())?;
         self.services.get(at)
     }
 
-    /// What the name of these labels, in lower case, means to `client`. Short names belong to the client's project.
+    /// Looks up a name, given as lowercase labels. Short names are relative to the project of `client`.
     pub fn find(&self, labels: &[&[u8]], client: Option<IpAddr>) -> NameMeaning<'_> {
         let asker = client.and_then(|address| {
             let holder = self.holders.get(&address)?;
@@ -167,8 +162,8 @@ impl Zone {
         }
     }
 
-    /// A name without our zone: the client's own project comes first, then `[...] SERVICE PROJECT`. Only what exists is
-    /// ours; anything else may well be a name of the world.
+    /// Looks up a name without the zone suffix: first in the client's project, then as `[...] SERVICE PROJECT`. A miss
+    /// is forwarded upstream, because it may be an external name.
     fn find_short(&self, labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {
         if let Some(own) = asker {
             let found = self.find_in(&own.service.project, labels, asker);
@@ -182,7 +177,7 @@ impl Zone {
         }
     }
 
-    /// A name in a project. What the asker's own manifest calls others by `links` comes first, as under Compose.
+    /// Looks up a name in a project. The querying service's `links` take precedence, as in Compose.
     fn find_in(&self, project: &[u8], labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {
         let Some(names) = self.projects.get(project) else { return NameMeaning::Nothing };
         let links = asker.filter(|a| &*a.service.project == project).map(|a| &a.service.links);
@@ -208,7 +203,7 @@ impl Zone {
     }
 }
 
-/// The state of an endpoint as its node or the table has it, whichever is newer; `None` when it is known to be stopped.
+/// The endpoint's state from the local view or the table, whichever is newer; `None` if the task has stopped.
 fn state_of(endpoint: &Endpoint, node: NodeId, own: &OwnView) -> Option<EndpointState> {
     if endpoint.node != node {
         return Some(endpoint.state);

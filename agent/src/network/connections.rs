@@ -18,13 +18,13 @@ pub(crate) struct Open {
 }
 
 impl Connections {
-    /// Notes one more to `address`.
+    /// Counts a connection to `address` until the returned guard is dropped.
     pub(crate) fn open(&self, address: IpAddr) -> Open {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(address).or_default() += 1;
         Open { address, all: self.clone() }
     }
 
-    /// Is there one to any of these?
+    /// Whether any of `addresses` has an open connection.
     pub fn reach(&self, addresses: &[IpAddr]) -> bool {
         let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         addresses.iter().any(|address| open.contains_key(address))

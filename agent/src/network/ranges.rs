@@ -8,10 +8,8 @@ use std::path::{Path, PathBuf};
 
 use proto::ranges::Cidr;
 
-/// Why the host's nets are not known.
 #[derive(Debug, thiserror::Error)]
 pub enum RangesError {
-    /// A file of the kernel cannot be read.
     #[error("cannot read this host's routes from {path}: {source}; is /proc mounted?", path = path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
 }

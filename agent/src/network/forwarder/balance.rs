@@ -1,6 +1,6 @@
-//! In which order endpoints are tried: those on this node first, in turn, and of them those that failed a moment ago last.
+//! Load balancing: local endpoints before remote ones; in each group round-robin, with recently failed ones last.
 //!
-//! Never connects. The TCP and UDP sides of the forwarder ask it for each new connection or flow.
+//! Never connects. The forwarder calls it for each new TCP connection or UDP flow.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a failure puts an endpoint last: until the table is likely to know.
+/// How long a failed endpoint is tried last. By then the endpoint table has probably caught up.
 pub(super) const AVOID_FOR: Duration = Duration::from_secs(3);
 
-/// One port's turn and its failures.
+/// The round-robin counter and recent endpoint failures of one published port.
 #[derive(Debug, Default)]
 pub(super) struct Balance {
     turn: AtomicUsize,
@@ -21,7 +21,7 @@ pub(super) struct Balance {
 }
 
 impl Balance {
-    /// All that are ready, those on this node and those on others, in the order to try them.
+    /// The ready endpoints, local (`near`) and remote (`far`), in the order to try them.
     pub(super) fn order(&self, [near, far]: [&[IpAddr]; 2]) -> Vec<IpAddr> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -31,21 +31,21 @@ impl Balance {
             order.extend_from_slice(&ready[first..]);
             order.extend_from_slice(&ready[..first]);
             if !failed.is_empty() {
-                // A stable sort: the turn is kept among the good and among the bad.
+                // The sort is stable, so the round-robin order is otherwise preserved.
                 order[begin..].sort_by_key(|address| is_avoided(&failed, address));
             }
         }
         order
     }
 
-    /// The first of them that did not fail a moment ago, or else the first: for packets, which are sent to one only.
+    /// Picks a single endpoint, for UDP: the first without a recent failure, or else the first.
     pub(super) fn one(&self, ready: [&[IpAddr]; 2]) -> Option<IpAddr> {
         let order = self.order(ready);
         let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
         order.iter().find(|address| !is_avoided(&failed, address)).or(order.first()).copied()
     }
 
-    /// Notes that `address` did not accept.
+    /// Records that connecting to `address` failed.
     pub(super) fn failed(&self, address: IpAddr) {
         let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
         failed.retain(|_, at| at.elapsed() < AVOID_FOR);

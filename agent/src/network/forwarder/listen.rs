@@ -11,14 +11,13 @@ use proto::spec::{PortRange, PortSpec};
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
-/// Connections the kernel holds for a listener that is behind.
 const BACKLOG: i32 = 1_024;
-/// Bytes the kernel may hold for a UDP port that is behind, as far as its limit allows.
+/// `SO_RCVBUF` of a published UDP port, subject to the kernel's limit.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
-/// How often a port that is free for both families is looked for, when any port will do.
+/// With port 0: attempts to find a port that is free for both IPv4 and IPv6.
 const ANY_PORT_ATTEMPTS: usize = 16;
 
-/// Listeners on the first free one of `ports` of `host_ip`, or of all addresses of both families, and the port that was bound.
+/// Listens on the first free port in `ports`, on `host_ip` or on all IPv4 and IPv6 addresses. Returns the port too.
 pub(super) fn tcp(host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Result<(Vec<TcpListener>, u16)> {
     let (sockets, port) = first_free(host_ip, ports, |address| {
         let socket = new(address, Type::STREAM)?;
@@ -32,7 +31,7 @@ pub(super) fn tcp(host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Re
     Ok((listeners, port))
 }
 
-/// Sockets on the first free one of `ports` of `host_ip`, or of all addresses of both families, and the port that was bound.
+/// Binds the first free port in `ports`, on `host_ip` or on all IPv4 and IPv6 addresses. Returns the port too.
 pub(super) fn udp(host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Result<(Vec<UdpSocket>, u16)> {
     let (sockets, port) = first_free(host_ip, ports, |address| {
         let socket = new(address, Type::DGRAM)?;
@@ -139,7 +138,7 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
     }
 }
 
-/// Two services want the same port of a host.
+/// The error message for two services that publish the same host port.
 pub(super) fn already_published(port: &PortSpec, holder: &ServiceKey) -> String {
     let (number, protocol) = (port.published, port.protocol.as_str());
     format!(

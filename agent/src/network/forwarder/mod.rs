@@ -1,12 +1,11 @@
-//! Published ports: what arrives at a port of the host goes to a ready endpoint of the service, on this node if there is one.
+//! Proxies published host ports to a ready endpoint of the service, preferring endpoints on this node.
 //!
-//! Flow: the wanted set and the listeners are compared whenever the set changes, and every second while something could
-//! not be bound; the outcome of each port is published as its status.
-//! Guarantees: a changed set never touches a listener that stays, nor an open TCP connection; a port that moves to
-//! another service or target is not closed in between, and a service whose new port cannot be bound keeps the old one until it
-//! can. Assumptions: the zone says which endpoints are ready.
-//! Caveats: all connections end with the agent; a reply over UDP leaves from the address that the host's routes choose.
-//! Ports with `mode: host` are Docker's and are passed over here.
+//! Flow: listeners are reconciled with the wanted ports on each change, and every second while a bind fails. The result
+//! is published as each port's status. Ports with `mode: host` are left to Docker.
+//! Guarantees: a change never disturbs other listeners or open TCP connections. A port stays open while it moves to
+//! another service or target. A service keeps its old port until its new one is bound.
+//! Assumptions: the DNS zone knows which endpoints are ready.
+//! Caveats: connections end when the agent exits. The host's routing picks the source address of UDP replies.
 
 mod balance;
 mod listen;
@@ -39,7 +38,7 @@ use balance::Balance;
 /// Pause before a port that could not be bound is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Hands on the published ports of the set accepted last, when they change.
+/// Copies the published ports of the latest assignment set into `wanted` whenever they change.
 pub async fn keep_wanted(
     mut accepted: watch::Receiver<Option<Arc<AssignmentSet>>>,
     wanted: watch::Sender<Vec<Forward>>,
@@ -57,13 +56,11 @@ pub async fn keep_wanted(
     }
 }
 
-/// The forwarder of published ports.
 #[derive(Debug, Clone, Copy)]
 pub struct Forwarder;
 
 impl Forwarder {
-    /// Forwards the ports of `wanted` to the ready endpoints of `zone` until `stop`, and tells in `status` what became of
-    /// each, in the order of `wanted`.
+    /// Forwards the `wanted` ports to ready endpoints until `stop`. Publishes each port's `status`, in the same order.
     pub async fn run(
         mut wanted: watch::Receiver<Vec<Forward>>,
         zone: watch::Receiver<Arc<Zone>>,
@@ -100,8 +97,8 @@ struct Route {
     target: u16,
 }
 
-/// What makes two published ports the same listener. Any free port is bound for one service and target only; a port that
-/// was chosen may move from one to another.
+/// The key that identifies a listener. A dynamically assigned port is tied to one service and target; a fixed port can
+/// move between them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct NextEndpoint {
     published: u16,
@@ -121,7 +118,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// Addresses of ready endpoints, those on this node first, and the port inside.
+    /// The ready endpoints' addresses, local ones first, and the container port.
     fn targets(&self) -> (Vec<IpAddr>, u16) {
         let route = self.route.borrow();
         let zone = self.zone.borrow();
@@ -129,7 +126,7 @@ impl Shared {
         (self.balance.order(targets), route.target)
     }
 
-    /// Where one packet goes.
+    /// Picks the endpoint for a new UDP flow.
     fn one_target(&self) -> Option<SocketAddr> {
         let route = self.route.borrow();
         let zone = self.zone.borrow();
@@ -149,15 +146,13 @@ struct Listener {
 }
 
 impl Listener {
-    /// Closes its sockets; returns when the kernel has the port back.
+    /// Closes the sockets and waits until the port is released.
     async fn close(self) {
         self.stop.cancel();
         self.sockets.close();
         self.sockets.wait().await;
     }
 }
-
-// === impl Place ===
 
 impl NextEndpoint {
     fn of(forward: &Forward) -> NextEndpoint {
@@ -167,7 +162,7 @@ impl NextEndpoint {
         NextEndpoint { published, among, protocol: port.protocol, host_ip: port.host_ip, any_for }
     }
 
-    /// Would it be bound, were it not for that listener at that port?
+    /// Whether the listener `other`, on port `bound`, occupies a port that this one could use.
     fn wants(&self, other: &NextEndpoint, bound: u16) -> bool {
         let overlaps = self.host_ip.is_none() || other.host_ip.is_none() || self.host_ip == other.host_ip;
         self != other && self.protocol == other.protocol && overlaps && self.candidates().contains(&bound)
@@ -179,7 +174,6 @@ impl NextEndpoint {
     }
 }
 
-/// All listeners.
 #[derive(Debug)]
 struct Ports {
     listeners: BTreeMap<NextEndpoint, Listener>,
@@ -190,21 +184,21 @@ struct Ports {
 }
 
 impl Ports {
-    /// Opens what is new, closes what is no longer wanted, and says what became of each.
+    /// Opens new listeners, closes obsolete ones, and returns the status of each port.
     async fn adjust(&mut self, forwards: &[Forward]) -> Vec<ForwardStatus> {
         let forwards: Vec<&Forward> = forwards.iter().filter(|f| f.port.mode == PortMode::Ingress).collect();
         let mut holders: BTreeMap<NextEndpoint, &Forward> = BTreeMap::new();
         for forward in &forwards {
             holders.entry(NextEndpoint::of(forward)).or_insert(forward);
         }
-        // Listeners that stay come first: a new one that is in conflict with them should name whose they are now.
+        // Update existing listeners first, so that a port conflict error names the port's current owner.
         let (stay, new): (Vec<_>, Vec<_>) = holders.iter().partition(|(place, _)| self.listeners.contains_key(*place));
         let mut outcomes: BTreeMap<&NextEndpoint, Result<u16, String>> = BTreeMap::new();
         for (place, holder) in stay.into_iter().chain(new) {
             let is_in_way = |other: &NextEndpoint, listener: &Listener| {
                 !holders.contains_key(other) && place.wants(other, listener.bound)
             };
-            // Of a range the service gets the port that it had.
+            // For a port range, close obsolete listeners first, so that the service can get its previous port again.
             if place.among.is_some() {
                 self.close_where(is_in_way).await;
             }
@@ -215,7 +209,7 @@ impl Ports {
             }
             outcomes.insert(place, result.map_err(|error| self.problem(holder, &error)));
         }
-        // What a service had before answers until it has what it is to have now.
+        // Keep a service's old listener open while its new port cannot be bound.
         let waits = |listener: &Listener, protocol| {
             let route = listener.route.borrow().clone();
             let mut failed = holders.iter().filter(|(place, _)| outcomes.get(place).is_some_and(Result::is_err));
@@ -243,7 +237,7 @@ impl Ports {
         }
     }
 
-    /// The port bound for `forward`, now or before; or why it is not.
+    /// Binds a listener for `forward`, or updates the route of the existing one. Returns the bound port.
     fn open(&mut self, place: &NextEndpoint, forward: &Forward) -> io::Result<u16> {
         let route = Route { service: forward.service.clone(), target: forward.port.target };
         if let Some(listener) = self.listeners.get_mut(place) {
@@ -288,7 +282,7 @@ impl Ports {
         Ok(Listener { service, bound, route: sender, sockets, stop })
     }
 
-    /// Why a port could not be bound: another of ours is named, a stranger is not known.
+    /// The message for a failed bind. Names the service that holds the port, if one does.
     fn problem(&self, forward: &Forward, error: &io::Error) -> String {
         let ours = self
             .listeners

@@ -1,9 +1,9 @@
-//! The bytes of one forwarded connection, both ways, to the end of both.
+//! Copies the bytes of a forwarded TCP connection in both directions. Called by `tcp`.
 //!
 //! # Guarantees
-//! Each direction ends by itself: a client that has said everything still hears the rest. An endpoint that answers and reads
-//! no more, as a server does that refuses an upload, is still heard: what the client goes on sending is thrown away until the
-//! client has had the time to read the answer. A connection that broke does not look like one that ended. Called by `tcp`.
+//! Half-close works: a client that has finished sending still receives the response. If the endpoint responds early and
+//! stops reading (a rejected upload), the client's remaining data is discarded until it has had time to read the
+//! response. A broken connection is never presented as a clean close.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -15,34 +15,34 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// Bytes in flight in one direction of one connection.
 const BUFFER_BYTES: usize = 16 << 10;
-/// How long a client may be silent after an answer that came before the end of what it sends, until its connection is closed.
+/// After the endpoint has responded early and stopped reading: close once the client is idle for this long.
 const SILENT_WITHIN: Duration = Duration::from_secs(1);
-/// How long such a client may go on sending.
+/// After the endpoint has responded early and stopped reading: how long the client may keep sending.
 const SENDS_FOR: Duration = Duration::from_secs(30);
 
 /// How a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
-    /// Both sides said all they had to say.
+    /// Both sides closed cleanly.
     Whole,
-    /// One of them vanished, or cut the other off.
+    /// One side vanished or reset the connection.
     Broken,
 }
 
-/// One direction at its end.
+/// The result of copying one direction.
 struct HalfClosed<'a> {
     from: ReadHalf<'a>,
-    /// Were there any bytes?
+    /// Whether any bytes were read.
     any: bool,
     why: Why,
 }
 
 enum Why {
-    /// Its source said all, and its sink heard so.
+    /// The source reached EOF, and the EOF was passed on.
     Whole,
-    /// Its source broke.
+    /// Reading failed.
     Source,
-    /// Its sink takes no more.
+    /// Writing failed.
     Sink(io::Error),
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn both_ways(client: &mut TcpStream, endpoint: &mut TcpStream) 
                 }
             }
             Why::Source if answer.any => {
-                // Its next bytes find nobody; without any it has read the answer, or waits for the rest of it.
+                // A client that still sends is drained. An idle one has read the response, or waits for more of it.
                 if let Ok(mut asked) = timeout(SILENT_WITHIN, up).await {
                     listen_out(&mut asked.from).await;
                 }
@@ -94,8 +94,8 @@ fn end_of(why: &Why) -> End {
     if let Why::Whole = why { End::Whole } else { End::Broken }
 }
 
-/// Of an endpoint that read no more: whoever writes first learns that it cut the connection off, and the reader sees a plain
-/// end after that.
+/// Classifies the end after a write to the endpoint failed. The kernel reports a reset only once: if the write got it,
+/// the read saw a plain EOF.
 fn end_after(refused: &io::Error, answer: &Why) -> End {
     if refused.kind() == ErrorKind::ConnectionReset { End::Broken } else { end_of(answer) }
 }
@@ -119,13 +119,13 @@ async fn pass<'a>(mut from: ReadHalf<'a>, mut to: WriteHalf<'_>) -> HalfClosed<'
     HalfClosed { from, any, why }
 }
 
-/// Reads what nobody wants until nothing more comes.
+/// Reads and discards until EOF or an error.
 async fn discard(from: &mut ReadHalf<'_>) {
     let mut buffer = vec![0; BUFFER_BYTES];
     while from.read(&mut buffer).await.is_ok_and(|length| length > 0) {}
 }
 
-/// The same for a client that has been answered: a close with bytes unread would take the answer away from it.
+/// Drains the client for a limited time. Closing with unread data sends a reset, which could destroy the response.
 async fn listen_out(from: &mut ReadHalf<'_>) {
     let mut buffer = vec![0; BUFFER_BYTES];
     let end = Instant::now() + SENDS_FOR;

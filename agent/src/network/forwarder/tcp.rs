@@ -18,7 +18,7 @@ use super::Shared;
 use super::relay::{End, both_ways};
 use crate::network::connections::Open;
 
-/// Connections of one published port at a time; further ones wait in the kernel.
+/// Concurrent connections per published port; further ones wait in the listen backlog.
 pub(super) const CONNECTIONS_MAX: usize = 4_096;
 /// How long one endpoint may take to accept.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
@@ -28,13 +28,12 @@ pub(super) const READY_WITHIN: Duration = Duration::from_secs(5);
 pub(super) const REFUSED_FOR: Duration = Duration::from_secs(1);
 /// Pause before endpoints that refused are tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// How long a client waits in all, however many endpoints are silent.
+/// Overall limit on connection attempts for one client, however many endpoints time out.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
-/// Silence after which a peer is asked whether it is still there.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
-/// Time between such questions.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(15);
-/// Pause after the kernel refuses a connection, for want of file descriptors mostly.
+/// Pause after `accept` fails, usually because file descriptors ran out.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the listeners of one published port share.
@@ -53,7 +52,7 @@ impl Port {
     }
 }
 
-/// Accepts until `stop`. Connections go on after it.
+/// Accepts until `stop`. Established connections stay open.
 pub(super) async fn accept(listener: TcpListener, port: Arc<Port>, stop: CancellationToken) {
     while let Some(next) = stop.run_until_cancelled(next(&listener, &port.places)).await {
         match next {
@@ -85,7 +84,7 @@ async fn serve(mut client: TcpStream, shared: &Shared) {
     tune(&client);
     tune(&endpoint);
     if both_ways(&mut client, &mut endpoint).await == End::Broken {
-        // A broken connection must not look like one that ended well.
+        // Reset both sides, so that neither mistakes the failure for a clean close.
         reset(&client);
         reset(&endpoint);
     }
@@ -102,7 +101,7 @@ async fn connect(shared: &Shared) -> Option<(TcpStream, Open)> {
         let (addresses, target) = shared.targets();
         let none_ready = addresses.is_empty();
         for address in addresses {
-            // It counts before it is made: whoever asks whether the endpoint may stop must not come in between.
+            // Count the connection before connecting, so that a draining task is not stopped in between.
             let open = shared.connections.open(address);
             match timeout(CONNECT_WITHIN, TcpStream::connect(SocketAddr::new(address, target))).await {
                 Ok(Ok(stream)) => return Some((stream, open)),
@@ -111,7 +110,7 @@ async fn connect(shared: &Shared) -> Option<(TcpStream, Open)> {
             if started.elapsed() >= GIVE_UP_AFTER {
                 return None;
             }
-            // One may have become ready that is nearer than those that are left.
+            // Start over if the endpoints changed: a local one may have become ready.
             if zone.has_changed().unwrap_or(false) {
                 continue 'again;
             }
@@ -130,7 +129,7 @@ async fn connect(shared: &Shared) -> Option<(TcpStream, Open)> {
     }
 }
 
-/// No waiting for more bytes, and a peer that vanished is noticed.
+/// Enables `TCP_NODELAY` and keepalive.
 fn tune(stream: &TcpStream) {
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_EVERY);
     let tuned = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive));
@@ -139,7 +138,7 @@ fn tune(stream: &TcpStream) {
     }
 }
 
-/// Makes the coming close an error for the peer, not an end.
+/// Makes the next close send RST instead of FIN.
 fn reset(stream: &TcpStream) {
     if let Err(error) = SockRef::from(stream).set_linger(Some(Duration::ZERO)) {
         tracing::debug!(%error, "cannot reset a forwarded connection");

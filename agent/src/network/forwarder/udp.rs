@@ -1,7 +1,7 @@
-//! UDP of a published port: each client address is a flow to one endpoint while it goes on.
+//! Forwards a published UDP port. Each client address is a flow that sticks to one endpoint until it is idle.
 //!
-//! Never queues: replies that a client's socket cannot take are dropped, as a network does. Never turns a client away: where
-//! there are too many flows, those that would end first make room. `forwarder` spawns `Port::serve`.
+//! Never queues: a reply that cannot be sent at once is dropped. Never rejects a new client: at the flow limit, the
+//! flows closest to expiry are evicted. `forwarder` spawns `Port::serve`.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -18,23 +18,22 @@ use tokio_util::task::TaskTracker;
 
 use super::Shared;
 
-/// How long a flow may be silent.
+/// Idle timeout of a flow.
 pub(super) const IDLE: Duration = Duration::from_secs(60);
-/// How long one may be silent that was a question with its answer, or that another has taken the place of.
+/// The shorter idle timeout of a flow that was a brief request and response, or that has been replaced.
 pub(super) const ANSWERED_IDLE: Duration = Duration::from_secs(10);
-/// What is longer than this is no question with its answer, but a conversation.
+/// A flow that is active for longer than this no longer counts as a single request and response.
 pub(super) const EXCHANGE_MAX: Duration = Duration::from_secs(2);
-/// Flows of one socket at a time, each with a descriptor and a task.
+/// Concurrent flows per socket. Each costs a file descriptor and a task.
 pub(super) const FLOWS_MAX: usize = 4_096;
-/// Flows that end at once where there are too many: looking for them costs as much for one as for some hundreds.
+/// Flows are evicted in batches, because the scan costs the same for one as for hundreds.
 const FLOWS_ENDED: usize = FLOWS_MAX / 16;
-/// How long a packet waits for them to end.
+/// How long a new flow's first packet waits for evicted flows to close.
 const ROOM_WITHIN: Duration = Duration::from_millis(100);
-/// Bytes of the longest datagram.
 const DATAGRAM_MAX_BYTES: usize = 65_535;
-/// Replies relayed before others have their turn.
+/// Replies relayed in one batch, so that a busy flow does not starve others.
 const REPLIES_PER_TURN: usize = 32;
-/// Pause after the kernel refuses to receive.
+/// Pause after a receive error.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
 /// One socket of a published port.
@@ -48,7 +47,7 @@ pub(super) struct Port {
     stop: CancellationToken,
 }
 
-/// One client's way to one endpoint.
+/// The association between one client address and one endpoint.
 #[derive(Debug)]
 struct Flow {
     client: SocketAddr,
@@ -56,11 +55,11 @@ struct Flow {
     socket: UdpSocket,
     begun: Instant,
     heard: Mutex<FlowActivity>,
-    /// Its end has come nearer.
+    /// Notified when the flow's expiry moves earlier.
     shortened: Notify,
 }
 
-/// What a flow's end depends on.
+/// The inputs to a flow's expiry time.
 #[derive(Debug, Clone, Copy)]
 struct FlowActivity {
     last: Instant,
@@ -94,7 +93,7 @@ impl Port {
         }
     }
 
-    /// Sends one packet on its flow. An endpoint that refuses is left for another, once.
+    /// Sends a packet on the client's flow. If the endpoint refuses it, retries once on a new flow.
     async fn relay(self: &Arc<Port>, packet: &[u8], client: SocketAddr) {
         for _ in 0..2 {
             let Some(flow) = self.flow(client).await else { return };
@@ -152,7 +151,7 @@ impl Port {
         Some(flow)
     }
 
-    /// Ends the flows that would end first by themselves.
+    /// Evicts the flows that are closest to expiry.
     fn make_room(&self) {
         let mut flows = self.flows.lock().unwrap_or_else(PoisonError::into_inner);
         let mut ends: Vec<(Instant, SocketAddr)> = flows.values().map(|flow| (flow.end(), flow.client)).collect();
@@ -166,8 +165,7 @@ impl Port {
         }
     }
 
-    /// Relays an endpoint's packets from the published port until the flow is silent, refused or stopped. A flow that
-    /// another has taken the place of still brings its last replies.
+    /// Relays the endpoint's replies until the flow expires, is refused or is stopped, even after it was replaced.
     async fn reply(self: Arc<Port>, flow: Arc<Flow>, _place: OwnedSemaphorePermit) {
         loop {
             let end = flow.end();
@@ -224,7 +222,7 @@ impl Flow {
         self.shortened.notify_one();
     }
 
-    /// When it ends if nothing more is heard.
+    /// When the flow expires if no more packets arrive.
     fn end(&self) -> Instant {
         let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         let is_exchange = heard.answered && heard.last - self.begun <= EXCHANGE_MAX;
