@@ -30,9 +30,9 @@ fn a_firewall_before_the_resolver_is_told_with_its_remedy() {
     let problem = || {
         let nodes = dev.json(&["get", "nodes", "-o", "json"]);
         let reason = nodes["items"][0]["reason"].as_str().unwrap_or_default().to_owned();
-        reason.contains("find no names").then_some(reason)
+        reason.contains("cannot resolve names").then_some(reason)
     };
-    let told = until("the node says that its containers find no names", problem);
+    let told = until("the node says that its containers cannot resolve names", problem);
     let command = told.split('`').nth(1).unwrap_or_else(|| panic!("no command: {told}"));
     assert!(command.starts_with("iptables -I INPUT ") || command.starts_with("ufw allow "), "{command}");
     let again = dev.apply(&project("walled", &[service("web", "exec sleep 1001", "")])).expect(0);

@@ -57,7 +57,7 @@ impl HostResolvers {
             let systemd = std::fs::read_to_string(&self.systemd).ok();
             seen.servers = choose(&host, systemd.as_deref(), &self.own);
             seen.stamps = stamps;
-            tracing::info!(servers = ?seen.servers, "names of the world are asked of these resolvers");
+            tracing::info!(servers = ?seen.servers, "forwarding external DNS queries to these servers");
         }
         seen.looked = Some(Instant::now());
         seen.servers.clone()

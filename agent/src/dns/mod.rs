@@ -40,17 +40,17 @@ pub const SERVICE_DOMAIN: &str = "svc.cluster.local";
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     #[error(
-        "cannot answer names on {address}: another program listens there; `ss -lnptu 'sport = :{port}'` shows it, stop it \
+        "cannot serve DNS on {address}: another program listens there; `ss -lnptu 'sport = :{port}'` shows it, stop it \
          or keep it off this address",
         port = address.port()
     )]
     Taken { address: SocketAddr },
     /// Ports below 1024 need a privilege.
-    #[error("cannot answer names on {address}: permission denied; run the agent as root")]
+    #[error("cannot serve DNS on {address}: permission denied; run the agent as root")]
     Denied { address: SocketAddr },
-    #[error("cannot answer names on {address}: no interface of this host has that address; is the node's bridge up?")]
+    #[error("cannot serve DNS on {address}: no interface of this host has that address; is the node's bridge up?")]
     NoSuchAddress { address: SocketAddr },
-    #[error("cannot answer names on {address}: {source}")]
+    #[error("cannot serve DNS on {address}: {source}")]
     Bind { address: SocketAddr, source: std::io::Error },
 }
 

@@ -107,7 +107,7 @@ fn bind(
     let clients = proto::ranges::Cidr::containing(network.subnet, network.prefix).map_err(|e| e.to_string())?;
     let resolvers = Resolvers::Host(Box::new(HostResolvers::new(vec![network.gateway.into()])));
     let config = DnsConfig { address, resolvers, clients: vec![clients], own_servers };
-    DnsServer::bind(config, zone).map_err(|error| format!("names are not answered on this node: {error}"))
+    DnsServer::bind(config, zone).map_err(|error| format!("DNS is down on this node: {error}"))
 }
 
 /// The custom DNS servers (Compose `dns:`) of the tasks that have any, by task address.

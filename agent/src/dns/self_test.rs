@@ -142,7 +142,7 @@ fn advice(network: &NodeNetwork, has_ufw: bool) -> String {
         format!("`{} && {}`", rule("udp"), rule("tcp"))
     };
     format!(
-        "containers on this node find no names: its firewall drops what they ask {gateway}; let them ask: {command}"
+        "containers on this node cannot resolve names: the firewall blocks DNS to {gateway}; allow it with {command}"
     )
 }
 
@@ -155,7 +155,7 @@ mod tests {
         let network = NodeNetwork { subnet: [10, 210, 3, 0].into(), prefix: 24, gateway: Ipv4Addr::new(10, 210, 3, 1) };
         assert_eq!(
             advice(&network, true),
-            "containers on this node find no names: its firewall drops what they ask 10.210.3.1; let them ask: \
+            "containers on this node cannot resolve names: the firewall blocks DNS to 10.210.3.1; allow it with \
              `ufw allow from 10.210.3.0/24 to 10.210.3.1 port 53`"
         );
         let rule = "iptables -I INPUT -s 10.210.3.0/24 -d 10.210.3.1 -p";

@@ -101,7 +101,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, shared: Arc<ServerState>, tasks: Task
         let (query, peer) = match received {
             Ok((length, peer)) => (&packet[..length], peer),
             Err(error) => {
-                tracing::warn!(%error, "cannot receive queries");
+                tracing::warn!(%error, "cannot receive DNS queries");
                 tokio::time::sleep(ERROR_PAUSE).await;
                 continue;
             }
@@ -131,7 +131,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, shared: Arc<ServerState>, tasks: Task
 
 async fn send(socket: &UdpSocket, reply: &[u8], peer: SocketAddr) {
     if let Err(error) = socket.send_to(reply, peer).await {
-        tracing::debug!(%peer, %error, "cannot send a reply");
+        tracing::debug!(%peer, %error, "cannot send a DNS reply");
     }
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn serve(
                 tasks.spawn(async move { stop.run_until_cancelled(connection.serve()).await });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection for queries");
+                tracing::warn!(%error, "cannot accept a DNS connection");
                 tokio::time::sleep(ERROR_PAUSE).await;
             }
         }

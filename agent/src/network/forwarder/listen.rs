@@ -119,7 +119,7 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
         let PortRange { first, last } = among;
         let protocol = port.protocol.as_str();
         return format!(
-            "none of the ports {first}-{last}/{protocol} is free on this host: publish more; they are tried again every second"
+            "none of the ports {first}-{last}/{protocol} is free on this host: widen the range; retrying every second"
         );
     }
     match error.kind() {
@@ -128,7 +128,7 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
              it) or publish another port; it is tried again every second"
         ),
         ErrorKind::PermissionDenied => {
-            format!("{named} needs a privilege: run the agent as root or publish a port above 1023")
+            format!("{named} is privileged: run the agent as root or publish a port above 1023")
         }
         ErrorKind::AddrNotAvailable => {
             let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
