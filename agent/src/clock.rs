@@ -6,10 +6,10 @@ use proto::revision::{Time, Wall};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
-/// Where the monotonic clock begins: a year in milliseconds, so that moments before the process can be expressed.
+/// The monotonic clock starts at one year, so that times before the process started can be represented.
 const BEGIN_MS: u64 = 365 * 24 * 3_600_000;
 
-/// Both clocks. Follows Tokio's paused time.
+/// A monotonic clock and a wall clock. Follows Tokio's paused time in tests.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     started: Instant,
@@ -17,7 +17,6 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The host's clocks.
     pub fn real() -> Clock {
         Clock { started: Instant::now(), simulated: None }
     }
@@ -40,7 +39,7 @@ impl Clock {
         }
     }
 
-    /// The moment as Tokio's timers want it.
+    /// Converts a monotonic time to a Tokio `Instant`.
     pub fn instant(&self, at: Time) -> Instant {
         self.started + Duration::from_millis(at.0.saturating_sub(BEGIN_MS))
     }

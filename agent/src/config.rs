@@ -1,4 +1,4 @@
-//! How a node is run, and why it cannot be.
+//! The agent's configuration and its top-level error type.
 
 use proto::needs::Permission;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,27 +12,24 @@ use crate::runtime::RuntimeError;
 use crate::session::Door;
 use crate::watchdog::Watchdog;
 
-/// How a node is run.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// What survives a restart; one agent at a time.
+    /// Directory for persistent state, locked by one agent at a time.
     pub data_dir: PathBuf,
-    /// Where the server is.
     pub door: Door,
     /// The Docker Engine, such as `unix:///var/run/docker.sock`.
     pub docker: String,
     /// The operator's labels of this node.
     pub labels: BTreeMap<String, String>,
-    /// What its containers may ask for beyond the ordinary; nothing by default.
+    /// Privileges that containers on this node may request (`--allow`); none by default.
     pub allow: BTreeSet<Permission>,
-    /// Beats with each turn of the node's loop.
+    /// Ticked by each iteration of the worker loop.
     pub pulse: Watchdog,
-    /// Ends the node with its containers: they are stopped in order, while names are still answered, and stay there. The next
-    /// run starts them again in place.
+    /// Shuts the agent down and stops its containers in dependency order, with DNS still up. The containers are not
+    /// removed; the next run restarts them.
     pub halt: CancellationToken,
 }
 
-/// Why a node cannot run, or not be taken down.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
     #[error(transparent)]

@@ -1,8 +1,7 @@
-//! Configs, secrets and resolv.conf of tasks, as files that are bind-mounted into their containers.
+//! Writes the tasks' configs, secrets and resolv.conf to files that are bind-mounted into their containers.
 //!
-//! Secrets never touch a disk: they live in a memory file system that this room mounts, and when it cannot, tasks with
-//! secrets are refused. Called by the steps before a container is created and before it is started (a reboot empties
-//! the memory file system).
+//! Secrets never touch a disk: they go to a tmpfs that this module mounts. If that fails, tasks with secrets are
+//! refused. Called before a container is created, and again before each start, because a reboot empties the tmpfs.
 
 use async_trait::async_trait;
 use proto::assignment::Assignment;
@@ -21,10 +20,8 @@ use std::sync::Arc;
 
 const TMPFS_MAGIC: u64 = 0x0102_1994;
 
-/// Why a task's files are not there.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
-    /// The content is not to be had now.
     #[error("{kind} `{name}` cannot be fetched: {cause}")]
     Fetch {
         /// config or secret.
@@ -32,34 +29,32 @@ pub enum FilesError {
         name: String,
         cause: String,
     },
-    /// Other content came than was asked for.
+    /// The content does not match its digest.
     #[error("{kind} `{name}` arrived damaged; it is fetched again")]
     Damaged {
         /// config or secret.
         kind: &'static str,
         name: String,
     },
-    /// No memory file system.
     #[error(
         "secret `{name}` is not written: no memory file system could be mounted at {dir} ({cause}); run the agent as root"
     )]
     NoTmpfs { name: String, dir: PathBuf, cause: String },
-    /// The disk does not do it.
     #[error("cannot write {path}: {cause}")]
     Disk { path: PathBuf, cause: io::Error },
 }
 
-/// Where contents come from.
+/// Fetches the contents of configs and secrets.
 #[async_trait]
 pub trait BlobSource: Send + Sync + Debug + 'static {
-    /// The content with that digest, or why it cannot be had.
+    /// Returns the content with this digest, or an error message.
     async fn fetch(&self, digest: &BlobDigest) -> Result<Vec<u8>, String>;
 }
 
 /// A task's files on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TaskFiles {
-    /// Host paths by target inside.
+    /// Maps each path in the container to the path on the host.
     pub files: BTreeMap<String, PathBuf>,
     /// Host path of its resolv.conf.
     pub resolv_conf: PathBuf,
@@ -75,7 +70,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// Opens both directories under `data_dir` and mounts the memory file system.
+    /// Creates the directories for configs and secrets under `data_dir`, and mounts a tmpfs on the latter.
     pub fn open(data_dir: &Path, source: Arc<dyn BlobSource>) -> Result<Files, FilesError> {
         let (plain, secret) = (data_dir.join("files"), data_dir.join("secrets"));
         make_dir(&plain)?;
@@ -87,7 +82,7 @@ impl Files {
         Ok(Files { plain, secret, no_tmpfs, source })
     }
 
-    /// Files without a memory file system, for tests that leave nothing mounted behind.
+    /// For tests: mounts no tmpfs, so that none is left behind.
     #[cfg(test)]
     pub(crate) fn without_tmpfs(data_dir: &Path, why: Option<String>, source: Arc<dyn BlobSource>) -> Files {
         Files { plain: data_dir.join("files"), secret: data_dir.join("secrets"), no_tmpfs: why, source }
@@ -153,7 +148,7 @@ impl Files {
     }
 }
 
-/// Removes everything this room made under `data_dir`.
+/// Unmounts the tmpfs and removes all task files under `data_dir`.
 pub fn teardown(data_dir: &Path) -> Result<(), FilesError> {
     let (plain, secret) = (data_dir.join("files"), data_dir.join("secrets"));
     if is_tmpfs(&secret) {
@@ -173,7 +168,7 @@ fn is_tmpfs(path: &Path) -> bool {
     rustix::fs::statfs(path).is_ok_and(|found| found.f_type as u64 == TMPFS_MAGIC)
 }
 
-/// Whole directories under /run or /dev/shm are memory already and need no mount of their own.
+/// Does nothing if `path` is already on a tmpfs, such as /run or /dev/shm.
 fn mount_tmpfs(path: &Path) -> io::Result<()> {
     if is_tmpfs(path) {
         return Ok(());
@@ -198,8 +193,8 @@ fn is_there(path: &Path, file: &FileMount) -> bool {
     fs::metadata(path).is_ok_and(right) && fs::read(path).is_ok_and(|content| is_content_of(file, &content))
 }
 
-/// A config's digest is its content's. A secret's is keyed by the servers, so that it does not tell the content: here
-/// the server's own check stands, and a file under its last name is whole because it was renamed there.
+/// Verifies a config against its SHA-256. A secret's digest is keyed, so that it reveals nothing, and only servers can
+/// verify it. A secret's file is never partial, because it is renamed into place.
 fn is_content_of(file: &FileMount, content: &[u8]) -> bool {
     match file.kind {
         BlobKind::Config => sha256_hex(content) == file.digest.0,
@@ -216,7 +211,7 @@ fn write(path: &Path, content: &[u8], mode: u32, owner: Option<(u32, u32)>) -> R
             rustix::fs::fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
         }
         file.set_permissions(fs::Permissions::from_mode(mode & 0o7777))?;
-        // An engine that starts a container before we do makes a directory where its file is not there yet.
+        // If Docker started the container before the file existed, it created a directory at this path.
         if path.is_dir() {
             fs::remove_dir(path)?;
         }

@@ -1,6 +1,6 @@
-//! What this node is: read from the host and its engine when a session begins.
+//! Collects the node's facts (hostname, capacity, versions) from the host and Docker when a session starts.
 //!
-//! Never used for identity: that is the node id.
+//! They do not identify the node; the node id does.
 
 use proto::id::NodeId;
 use proto::node::{FEATURE_PREPARE, NodeInfo};
@@ -9,7 +9,7 @@ use std::net::{IpAddr, UdpSocket};
 
 use crate::runtime::EngineInfo;
 
-/// The node's fingerprint. Without an engine its version is empty and the host's figures are used.
+/// While Docker is unreachable (`engine` is `None`), the engine version is empty and capacity comes from the host.
 pub fn fingerprint(id: NodeId, engine: Option<&EngineInfo>, labels: &BTreeMap<String, String>) -> NodeInfo {
     let host_cpus = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
     NodeInfo {

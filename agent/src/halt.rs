@@ -1,6 +1,6 @@
-//! Stops a node's containers when nobody decides any more: at the end of a dev cluster, and when a node is taken down.
+//! Stops a node's containers without the control plane: when a dev cluster exits or a node is torn down.
 //!
-//! In the order in which the cluster deletes a project: who depends on something stops before it, all others side by side.
+//! Uses the same order as deleting a project: dependents before their dependencies, everything else in parallel.
 
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::limits::STOP_GRACE_DEFAULT_MS;
@@ -19,8 +19,8 @@ use crate::runtime::{ContainerRuntime, Identity, RuntimeError, SeenContainer, Se
 /// Exit code of a process that SIGKILL ended.
 const KILLED: i32 = 137;
 
-/// Removes everything the node made: containers, network, files, the memory file system. Named volumes and the ledger
-/// stay. The agent must have ended.
+/// Removes the node's containers, network, task files and tmpfs. Keeps named volumes and the agent's persistent state.
+/// The agent must not be running.
 pub async fn teardown(config: &Config) -> Result<(), AgentError> {
     let ledger = Ledger::open(&config.data_dir)?;
     if let Some(set) = ledger.assignments()?.whole() {
@@ -32,7 +32,7 @@ pub async fn teardown(config: &Config) -> Result<(), AgentError> {
     Ok(files::teardown(&config.data_dir)?)
 }
 
-/// Stops all containers of the set's node, and removes them if asked. One that cannot be stopped holds up nobody.
+/// Stops, and optionally removes, all of the node's containers. A failure to stop one does not block the others.
 pub(crate) async fn stop_all(
     runtime: Arc<dyn ContainerRuntime>,
     set: &AssignmentSet,
@@ -56,10 +56,10 @@ pub(crate) async fn stop_all(
                 stopping.retain(|c| c.id != id);
                 result = result.and(stopped);
             }
-            // One that panicked holds nobody up either.
+            // A stop task that panicked must not block the remaining containers.
             Some(Err(_)) => stopping.clear(),
             None if waiting.is_empty() => return result,
-            // They wait for each other: no order is right.
+            // Dependency cycle: break it at an arbitrary container.
             None => {
                 let next = waiting.remove(0);
                 let spec = spec_of(set, &next);
@@ -69,7 +69,7 @@ pub(crate) async fn stop_all(
     }
 }
 
-/// Does a container's service need that of another?
+/// Whether the service of `container` depends on the service of `other`.
 fn depends_on(set: &AssignmentSet, container: &SeenContainer, other: &SeenContainer) -> bool {
     let needs = |a: &Assignment| a.depends_on.contains(&other.service.service);
     container.service.project == other.service.project && set.tasks.get(&container.task).is_some_and(needs)

@@ -1,6 +1,6 @@
-//! Runs the commands that a manifest wants run inside a container beside its own process.
+//! Runs a manifest's `post_start` and `pre_stop` hooks inside a container.
 //!
-//! Never judges what follows from one that failed. Called by the worker's steps, and where a node stops all it has.
+//! The caller decides what a failure means. Called by the worker's steps and by `halt`.
 
 use proto::limits::POST_START_MAX_MS;
 use proto::spec::Hook;
@@ -8,13 +8,13 @@ use tokio::time::Instant;
 
 use crate::runtime::{ContainerRuntime, RuntimeError};
 
-/// What the stop signal still has of the grace when the hooks before it used it up, in milliseconds.
+/// Minimum grace period for the stop signal, even if `pre_stop` hooks used it all up.
 const LEFT_FOR_STOP_MS: u64 = 1_000;
 
-/// Runs the hooks after a start, in order, up to the first that fails: why it failed, `None` when none did.
+/// Runs the `post_start` hooks in order until one fails. Returns its error message, or `None` if all succeed.
 ///
 /// # Errors
-/// Nothing is known of how it went: the engine did not answer or would not run it, or the container is gone.
+/// The outcome is unknown: Docker did not answer or refused the exec, or the container is gone.
 pub async fn post_start(
     runtime: &dyn ContainerRuntime,
     container: &str,
@@ -28,8 +28,7 @@ pub async fn post_start(
     Ok(None)
 }
 
-/// Runs the hooks before a stop, in order, and returns what is left of the grace. One that fails does not keep the container:
-/// the agent's log says so.
+/// Runs the `pre_stop` hooks in order and returns the remaining grace period. A failure is only logged.
 pub async fn pre_stop(runtime: &dyn ContainerRuntime, container: &str, hooks: &[Hook], grace_ms: u64) -> u64 {
     if hooks.is_empty() {
         return grace_ms;
@@ -50,7 +49,7 @@ pub async fn pre_stop(runtime: &dyn ContainerRuntime, container: &str, hooks: &[
     left_ms().max(LEFT_FOR_STOP_MS.min(grace_ms))
 }
 
-/// Why a hook failed, in words; an error when nobody can say how it went.
+/// The hook's failure message, or `None` on success. `Err` if the outcome is unknown.
 fn failure(
     key: &str,
     hook: &Hook,

@@ -1,9 +1,9 @@
-//! Who this node is to a cluster on other hosts: joins by a token, keeps key and certificate, renews in time.
+//! The node's TLS identity: joins with a token, stores key and certificate, and renews the certificate.
 //!
 //! # Guarantees
-//! The key is made here and leaves the data directory never; it is on disk before it is shown, so that an answer that
-//! was lost is asked for again with the same one. Once the node is known, what runs does not wait for a server: a
-//! certificate that has expired is replaced in the background, with a fresh token.
+//! The key is generated here and never leaves the data directory. It is persisted before first use, so a join whose
+//! response was lost is retried with the same key. After the first join, startup never waits for a server: an expired
+//! certificate is replaced in the background, given a fresh token.
 
 use proto::id::NodeId;
 use proto::join_token::{JoinToken, TokenError, TokenKind};
@@ -21,21 +21,20 @@ use crate::session::link::{Host, Link};
 
 pub use crate::session::link::Join;
 
-/// Variable that holds a token when no file is named.
+/// Environment variable with the join token, used if there is no `--token-file`.
 const TOKEN_VARIABLE: &str = "WHERRY_TOKEN";
 /// Longest pause before joining or renewing is tried again.
 const AGAIN_MAX: Duration = Duration::from_secs(60);
-/// Shortest such pause.
+/// Shortest pause before joining or renewing is tried again.
 const AGAIN_MIN: Duration = Duration::from_millis(500);
-/// Longest sleep: clocks may be set meanwhile.
+/// Wake up at least this often, because the wall clock may be adjusted.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
-/// Why a node is not known.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-    /// No randomness.
+    /// The private key could not be generated or parsed.
     #[error(transparent)]
     Key(#[from] KeyError),
     #[error(
@@ -44,27 +43,20 @@ pub enum IdentityError {
     NoToken,
     #[error("this node is not known to a cluster yet: name its servers with --join HOST:PORT")]
     NoServers,
-    /// The file is not there.
     #[error("the join token in {path} cannot be read: {cause}")]
     TokenFile { path: PathBuf, cause: std::io::Error },
-    /// It is no token.
     #[error(transparent)]
     Token(#[from] TokenError),
-    /// The cluster says no.
     #[error("cannot join: {0}")]
     Enrol(#[from] EnrolError),
-    /// What was kept is no identity.
+    /// The identity file on disk is unusable.
     #[error("the identity in {dir} cannot be used: {cause}; a fresh join token repairs it")]
-    StoredIdentity {
-        /// The data directory.
-        dir: PathBuf,
-        cause: KeptError,
-    },
+    StoredIdentity { dir: PathBuf, cause: KeptError },
     #[error("stopped before the node was known")]
     Stopped,
 }
 
-/// A node that is known, and what it needs to stay so.
+/// The credentials of a node that has joined, and what is needed to renew them.
 #[derive(Debug)]
 pub struct NodeIdentity {
     stored: StoredIdentity,
@@ -74,7 +66,7 @@ pub struct NodeIdentity {
     ledger: Arc<Ledger>,
 }
 
-/// The node's identity. Asks a server only if there is none yet, and then until it answers or refuses.
+/// Loads the node's identity. If there is none, joins, retrying until a server accepts or refuses.
 pub async fn establish(
     join: &Join,
     ledger: &Arc<Ledger>,
@@ -107,14 +99,14 @@ pub async fn establish(
     Ok(NodeIdentity { stored, remote, join: join.clone(), node, ledger: Arc::clone(ledger) })
 }
 
-/// Is the node known to servers that it reaches over TLS, by a certificate that has not ended?
+/// Whether the node has a stored certificate that has not expired.
 pub fn is_known(ledger: &Ledger) -> bool {
     let stored = ledger.identity().ok().flatten().and_then(|bytes| StoredIdentity::read(&bytes).ok());
     stored.is_some_and(|stored| !stored.is_over(now_ms()))
 }
 
-/// Of a node whose server is on its own host: joins the other servers by the token that it is offered there, and stays known
-/// to them until `stop`.
+/// For an agent on a server's host: gets a certificate with the token that the local server offers, so that it can fail
+/// over to the other servers. Keeps it renewed until `stop`.
 pub async fn join_others(host: Arc<Host>, ledger: Arc<Ledger>, node: NodeId, stop: CancellationToken) {
     let mut offers = host.offers();
     let mut join = Join { servers: Vec::new(), token_file: Some(ledger.offered_token()) };
@@ -124,7 +116,7 @@ pub async fn join_others(host: Arc<Host>, ledger: Arc<Ledger>, node: NodeId, sto
             host.joined(Arc::clone(&known.remote));
             tokio::select! {
                 () = known.keep(stop.clone()) => return,
-                // Its certificate has ended.
+                // A new token is offered when the certificate has expired.
                 changed = offers.changed() => if changed.is_err() { return },
             }
         } else {
@@ -184,7 +176,7 @@ async fn join_cluster(
     }
 }
 
-/// Joins with the key that is kept, or a new one.
+/// Requests a certificate for the stored private key, generating one first if needed.
 async fn enrol_node(
     servers: Vec<String>,
     token: &JoinToken,
@@ -205,7 +197,7 @@ async fn enrol_node(
     Ok(stored)
 }
 
-/// The token there is, from the file or the environment.
+/// The join token, if any, from the token file or the environment.
 fn token(join: &Join) -> Result<Option<JoinToken>, IdentityError> {
     let text = match &join.token_file {
         Some(path) => read_token_file(path).map_err(|cause| IdentityError::TokenFile { path: path.clone(), cause })?,
@@ -217,7 +209,7 @@ fn token(join: &Join) -> Result<Option<JoinToken>, IdentityError> {
     Ok(Some(JoinToken::read(&text, TokenKind::Agent)?))
 }
 
-/// What is longer than a token is another file.
+/// Reads at most a token's length, in case the path names some large file.
 fn read_token_file(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     File::open(path)?.take(JOIN_TOKEN_MAX_BYTES as u64).read_to_string(&mut text)?;
@@ -227,12 +219,11 @@ fn read_token_file(path: &Path) -> io::Result<String> {
 // === impl NodeIdentity ===
 
 impl NodeIdentity {
-    /// The way to the servers.
     pub fn link(&self) -> Link {
         Link::Remote(Arc::clone(&self.remote))
     }
 
-    /// Keeps the certificate young until `stop`.
+    /// Renews the certificate before it expires, until `stop`.
     pub async fn keep(mut self, stop: CancellationToken) {
         let mut due = self.due();
         loop {
@@ -258,12 +249,12 @@ impl NodeIdentity {
         }
     }
 
-    /// When there is something to do: now, if the certificate has ended or a fresh token is there.
+    /// The next renewal time in Unix milliseconds; 0 if the certificate has expired or a new token was supplied.
     fn due(&self) -> u64 {
         if self.stored.is_over(now_ms()) || self.fresh_token().is_some() {
             return 0;
         }
-        // At about half of its life, each node at another moment.
+        // Renew at about half the lifetime, with jitter so that nodes do not all renew at once.
         let life = self.stored.until_unix_ms.saturating_sub(self.stored.from_unix_ms);
         let spread = u64::from(getrandom::u32().unwrap_or(u32::MAX / 2)) * (life / 5) / u64::from(u32::MAX);
         self.stored.half_unix_ms() - life / 10 + spread
@@ -274,7 +265,7 @@ impl NodeIdentity {
         Duration::from_millis(life / 20).clamp(AGAIN_MIN, AGAIN_MAX)
     }
 
-    /// Another token than the one it joined by: the operator's word to join again.
+    /// A token other than the one used to join. Supplying one is how an operator makes the node rejoin.
     fn fresh_token(&self) -> Option<JoinToken> {
         token(&self.join).ok().flatten().filter(|token| token.id != self.stored.token())
     }

@@ -1,6 +1,6 @@
-//! Which images are on this node, for servers that ask: by name, by the container of a task, or in a registry.
+//! Answers a server's image queries: resolves an image by local name, by a task's container, or in a registry.
 //!
-//! Never pulls and never decides which image a service has. Called by `session`.
+//! Never pulls and never chooses a service's image. Called by `session`.
 
 pub mod garbage_collection;
 
@@ -14,10 +14,10 @@ use std::sync::Arc;
 use crate::runtime::translate::image::is_for;
 use crate::runtime::{ContainerRuntime, ImageInfo};
 
-/// Questions that the engine has at one time: a registry may take a second for each, and the server waits for all of them.
+/// Concurrent lookups. A registry may take a second for each, and the server waits for all of them.
 const ASKED_AT_ONCE: usize = 16;
 
-/// Answers all questions, in their order. `containers`: container and source of each task.
+/// Answers the queries in order. `containers` has each task's container id and display name.
 pub async fn answer(
     runtime: Arc<dyn ContainerRuntime>,
     asked: v1::AskImages,
@@ -28,7 +28,7 @@ pub async fn answer(
     v1::ImageAnswers { question: asked.question, images }
 }
 
-/// `None`: there is no such image, or nobody can say.
+/// `None` if the image does not exist or the lookup failed.
 async fn one(
     runtime: &dyn ContainerRuntime,
     question: v1::ImageQuestion,
@@ -49,7 +49,7 @@ async fn one(
     })
 }
 
-/// Its digest in the registry of that name.
+/// The image's registry digest in the repository of `name`.
 fn digest<'a>(info: &'a ImageInfo, name: &str) -> Option<&'a str> {
     let known = info.digests.iter().filter_map(|digest| digest.split_once('@'));
     known.filter(|(repository, _)| is_same_repository(repository, name)).map(|(_, digest)| digest).next()

@@ -1,12 +1,11 @@
-//! What survives a restart of the agent: who the node is, what it was assigned, what it remembers, what it answered.
+//! The agent's persistent state: node identity, assignment set, per-task state (`Memory`) and endpoint table.
 //!
 //! # Guarantees
-//! A file is either its old or its new content after a crash at any moment: it is written beside, synced, renamed, and
-//! its directory synced. Two agents cannot use one directory. A ledger of a newer version is refused, never rewritten;
-//! a damaged file is put aside and told apart from an absent one.
+//! Writes are atomic and durable: temporary file, fsync, rename, fsync of the directory. A lock keeps a second agent
+//! out. Files of a newer version are refused, never rewritten. A corrupt file is moved aside and reported as lost.
 //!
 //! # Caveats
-//! Calls block on the disk; the shells call them on a blocking thread.
+//! Calls block on the disk; async callers use `spawn_blocking`.
 
 use proto::assignment::AssignmentSet;
 use proto::digest::sha256_hex;
@@ -22,43 +21,35 @@ use std::path::{Path, PathBuf};
 use crate::clock::Clock;
 use crate::engine::Memory;
 
-/// Version of the files' form.
+/// File format version.
 const VERSION: u32 = 1;
 const OFFERED_TOKEN: &str = "offered-token";
 const MAGIC: &str = "wherry-agent-ledger";
 
-/// Why the ledger cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
-    /// The disk does not do it.
     #[error("cannot {what} {path}: {cause}")]
     Disk { what: &'static str, path: PathBuf, cause: io::Error },
-    /// Another agent has it.
     #[error("another agent uses {dir}; stop it, or give this one a directory of its own with --data-dir")]
     InUse { dir: PathBuf },
-    /// Written by a later version.
     #[error("{path} is of version {version}, this agent reads up to {VERSION}; upgrade the agent")]
     Newer { path: PathBuf, version: u32 },
-    /// The node's identity cannot be read.
     #[error("{path} does not hold a node id; restore it, or remove the whole directory to join as a new node")]
     NoIdentity { path: PathBuf },
-    /// A value that cannot be written.
     #[error("cannot write {path}: {cause}")]
     Encode { path: PathBuf, cause: serde_json::Error },
 }
 
-/// What was read of one file.
+/// The result of loading a state file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoredFile<T> {
-    /// It was never written.
     Absent,
-    /// It was damaged and was put aside.
+    /// The file was corrupt and has been moved aside.
     Lost,
     Whole(T),
 }
 
 impl<T> StoredFile<T> {
-    /// The content, if it is whole.
     pub fn whole(self) -> Option<T> {
         match self {
             StoredFile::Whole(value) => Some(value),
@@ -98,7 +89,7 @@ impl Ledger {
         &self.dir
     }
 
-    /// The node's id: drawn at random and written the first time.
+    /// The node's id, generated at random and persisted on first use.
     pub fn node_id(&self) -> Result<NodeId, LedgerError> {
         let path = self.dir.join("node-id");
         match fs::read_to_string(&path) {
@@ -117,12 +108,12 @@ impl Ledger {
         }
     }
 
-    /// The set accepted last.
+    /// The most recently accepted assignment set.
     pub fn assignments(&self) -> Result<StoredFile<AssignmentSet>, LedgerError> {
         self.load("assignments.json")
     }
 
-    /// Keeps an accepted set: durable when this returns.
+    /// Persists an assignment set; durable on return.
     pub fn keep_assignments(&self, set: &AssignmentSet) -> Result<(), LedgerError> {
         self.save("assignments.json", set)
     }
@@ -131,8 +122,8 @@ impl Ledger {
         self.load("memory.json")
     }
 
-    /// What the node remembered, ready to go on from beside the set accepted last. `told`: the highest incarnation that servers
-    /// told of its tasks.
+    /// Loads the per-task state after an agent restart. `told`: the highest incarnation of this node's tasks that the
+    /// servers reported, used if the state file was lost.
     pub fn restore_memory(&self, set: Option<&AssignmentSet>, told: u32, clock: Clock) -> Result<Memory, LedgerError> {
         let (now, wall) = (clock.now(), clock.wall());
         let memory = match self.memory()? {
@@ -140,7 +131,8 @@ impl Ledger {
             StoredFile::Absent if set.is_none() => Memory::default(),
             StoredFile::Absent | StoredFile::Lost => Memory::after_loss(wall, told),
         };
-        // Before anything is told from it: one that is killed again soon counts on from here. A full disk is no reason not to run.
+        // Persist before reporting anything, so that counters still advance after another crash. A full disk is not
+        // fatal.
         if let Err(error) = self.keep_memory(&memory) {
             tracing::error!(%error, "the memory could not be kept");
         }
@@ -151,7 +143,7 @@ impl Ledger {
         self.save("memory.json", memory)
     }
 
-    /// The table names were answered from last.
+    /// The last persisted endpoint table, which lets DNS work before a server is reachable.
     pub fn endpoints(&self) -> Result<StoredFile<EndpointTable>, LedgerError> {
         self.load("endpoints.json")
     }
@@ -160,22 +152,20 @@ impl Ledger {
         self.save("endpoints.json", table)
     }
 
-    /// The private key as it was kept.
     pub fn key(&self) -> Result<Option<Vec<u8>>, LedgerError> {
         self.bytes("identity.key")
     }
 
-    /// Keeps the private key, for its owner alone.
+    /// Persists the private key with mode 0600.
     pub fn keep_key(&self, pkcs8: &[u8]) -> Result<(), LedgerError> {
         self.replace("identity.key", pkcs8)
     }
 
-    /// The identity as it was kept.
     pub fn identity(&self) -> Result<Option<Vec<u8>>, LedgerError> {
         self.bytes("identity.json")
     }
 
-    /// Keeps the identity, for its owner alone.
+    /// Persists the identity with mode 0600.
     pub fn keep_identity(&self, bytes: &[u8]) -> Result<(), LedgerError> {
         self.replace("identity.json", bytes)
     }
@@ -189,7 +179,7 @@ impl Ledger {
         self.replace(OFFERED_TOKEN, token.as_bytes())
     }
 
-    /// Where the cluster said that its servers are.
+    /// The server addresses last learned from the cluster.
     pub fn servers(&self) -> Result<Vec<String>, LedgerError> {
         let text = String::from_utf8(self.bytes("servers")?.unwrap_or_default()).unwrap_or_default();
         Ok(text.lines().map(str::to_owned).collect())

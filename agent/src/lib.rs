@@ -1,7 +1,6 @@
-//! A node: keeps what it is assigned running on its Docker Engine, answers names and forwards ports.
+//! The node agent: runs assigned tasks on Docker, serves DNS and forwards published ports.
 //!
-//! `engine` judges, `worker` acts through `runtime`, `session` speaks with a server, `ledger` remembers; `node` is where
-//! they meet.
+//! `engine` decides, `worker` acts through `runtime`, `session` talks to a server, `ledger` persists, `node` wires.
 
 pub mod args;
 pub mod clock;

@@ -1,7 +1,7 @@
-//! Containers' output for operators: read from the engine, pushed to the server as fast as somebody reads it.
+//! Streams container logs from Docker to the server, with backpressure from the reader.
 //!
-//! Never keeps a line beyond the next message. A stream ends when the log does, and says so; or when the server asks for it, or
-//! with the session: then it is cut, and the server asks again.
+//! Buffers at most one message. At the end of the log the stream is marked complete. It is cut off when the server
+//! closes it or the session ends; the server can then request it again.
 
 use futures_util::future::ready;
 use futures_util::stream::BoxStream;
@@ -20,12 +20,11 @@ use crate::clock::Clock;
 use crate::runtime::{ContainerRuntime, LogChunk, LogQuery, RuntimeError};
 use crate::session::link::Link;
 
-/// Bytes of lines after which a message is sent although more are there.
+/// A batch of log lines is sent once it reaches this size.
 const MESSAGE_BYTES: usize = 64 * 1024;
 /// How long the first line of a message waits for more.
 const TOGETHER_WITHIN: Duration = Duration::from_millis(10);
 
-/// The streams that are open.
 #[derive(Debug)]
 pub struct LogStreams {
     runtime: Arc<dyn ContainerRuntime>,
@@ -34,17 +33,15 @@ pub struct LogStreams {
 }
 
 impl LogStreams {
-    /// None are open yet.
     pub fn new(runtime: Arc<dyn ContainerRuntime>, link: Link) -> LogStreams {
         LogStreams { runtime, link, open: BTreeMap::new() }
     }
 
-    /// The engine that they are read from.
     pub fn runtime(&self) -> Arc<dyn ContainerRuntime> {
         self.runtime.clone()
     }
 
-    /// The server wants a task's log. `containers`: container and source of each task.
+    /// Starts streaming a task's log. `containers` has each task's container id and display name.
     pub fn open(&mut self, request: v1::OpenLog, containers: &BTreeMap<TaskId, (String, String)>) {
         self.open.retain(|_, stop| !stop.is_cancelled());
         let stop = CancellationToken::new();
@@ -60,14 +57,14 @@ impl LogStreams {
         });
     }
 
-    /// The operator has gone away.
+    /// Cancels a stream whose reader has disconnected.
     pub fn close(&mut self, stream: u64) {
         if let Some(stop) = self.open.remove(&stream) {
             stop.cancel();
         }
     }
 
-    /// The session ended.
+    /// Cancels all streams when the session ends.
     pub fn close_all(&mut self) {
         std::mem::take(&mut self.open).into_values().for_each(|stop| stop.cancel());
     }
@@ -108,7 +105,7 @@ fn query(wire: v1::LogQuery) -> LogQuery {
 
 type Chunks<C> = BoxStream<'static, Result<C, RuntimeError>>;
 
-/// As servers of earlier releases want them.
+/// One message per line, for older servers that do not support batches.
 fn one_by_one(chunks: Chunks<LogChunk>, source: String) -> Chunks<v1::LogChunk> {
     let on_wire = move |chunk: LogChunk| v1::LogChunk {
         source: source.clone(),
@@ -120,7 +117,7 @@ fn one_by_one(chunks: Chunks<LogChunk>, source: String) -> Chunks<v1::LogChunk> 
     chunks.map(move |chunk| chunk.map(&on_wire)).boxed()
 }
 
-/// Lines that come within a moment go together: the engine hands them over one by one, and a message for each costs far more.
+/// Batches lines that arrive close together; a message per line costs far more.
 fn together(chunks: Chunks<LogChunk>) -> Chunks<v1::LogChunk> {
     let begun = (chunks.fuse(), None, 0);
     stream::unfold(begun, |(mut chunks, mut left, mut last_at)| async move {
@@ -134,7 +131,7 @@ fn together(chunks: Chunks<LogChunk>) -> Chunks<v1::LogChunk> {
         while let Some(chunk) = next {
             match chunk {
                 Ok(chunk) => {
-                    // One without a time was written after the one before it.
+                    // A line without a timestamp inherits that of the previous line.
                     last_at = chunk.at_unix_ns.unwrap_or(last_at);
                     lines.push(Line { at_unix_ns: last_at, stderr: chunk.stderr, bytes: &chunk.bytes });
                 }

@@ -1,8 +1,8 @@
-//! A whole node: the only file that names every room of the agent, and the order in which they start.
+//! The agent's composition root: wires all modules together and starts them.
 //!
 //! # Flow
-//! Ledger, then what it holds (names, ports, the set), then the engine, then a session: whatever does not need a server
-//! works without one. On `stop` everything ends but the containers.
+//! Load the persistent state, start DNS and port forwarding from it, connect to Docker, then to a server. Everything
+//! that can work without a server does. On `stop` the containers keep running.
 
 use proto::node::NodeConditions;
 use std::sync::Arc;
@@ -28,13 +28,13 @@ use crate::runtime::docker::DockerRuntime;
 use crate::session::{Door, Host, Link, ServerBlobs, Session, conditions as node_conditions};
 use crate::worker::{self, Parts, View};
 
-/// Runs a node until `stop`; its containers stay.
+/// Runs the agent until `stop`. Containers keep running afterwards.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<(), AgentError> {
     let runtime = Arc::new(DockerRuntime::allowing(&config.docker, config.allow.clone()));
     run_on(config, runtime, Clock::real(), stop).await
 }
 
-/// The same on any engine and clock.
+/// Like `run`, with an injected runtime and clock.
 pub async fn run_on(
     config: Config,
     runtime: Arc<dyn ContainerRuntime>,

@@ -1,7 +1,7 @@
-//! Runs the health checks of running containers and brings the samples to the worker.
+//! Runs the health checks of running containers and sends the results to the worker.
 //!
-//! Never judges: that is `engine::health`. A check that hangs is cut at its timeout and counts as failed. An engine that
-//! cannot run one says nothing about the container: there is no sample then.
+//! `engine::health` evaluates them. A check that times out counts as failed. If Docker cannot run a check, no result is
+//! sent, because that says nothing about the container.
 
 use proto::spec::{HealthCheck, Hook, Probe};
 use std::net::{IpAddr, SocketAddr};
@@ -19,7 +19,7 @@ const HTTP_READ_MAX: usize = 1_024;
 /// Characters of a check's output that are kept.
 const OUTPUT_MAX: usize = 400;
 
-/// Whom to ask, and what.
+/// A health check and the container to run it against.
 #[derive(Debug, Clone)]
 pub struct Target {
     pub check: HealthCheck,
@@ -27,11 +27,11 @@ pub struct Target {
     pub address: Option<IpAddr>,
     /// A check of this incarnation has passed before.
     pub passed: bool,
-    /// How long its process has run by now, in milliseconds.
+    /// Time since the container started.
     pub age_ms: u64,
 }
 
-/// Asks again and again, until the receiver of samples is gone or the future is dropped.
+/// Probes repeatedly until `deliver` returns false or the future is dropped.
 pub async fn run(runtime: Arc<dyn ContainerRuntime>, target: Target, deliver: impl Fn(Sample) -> bool + Send) {
     let check = &target.check;
     let since = Instant::now();
@@ -59,8 +59,8 @@ pub async fn run(runtime: Arc<dyn ContainerRuntime>, target: Target, deliver: im
     }
 }
 
-/// What one check said, ended by its own timeout: inner `Err` in words. Outer `Err`: the engine could not run it.
-/// `is_early`: Docker would not ask yet, so a command must leave nothing behind that is in the server's way.
+/// Runs one check with its timeout. Inner `Err`: the check failed. Outer `Err`: Docker could not run it. `is_early`:
+/// Docker itself would not probe yet, so the command must not leave files that obstruct the starting application.
 pub async fn ask(
     runtime: &dyn ContainerRuntime,
     target: &Target,
@@ -69,7 +69,7 @@ pub async fn ask(
     let limit_ms = target.check.timeout_ms.max(1);
     let limit = Duration::from_millis(limit_ms);
     let answer = match &target.check.probe {
-        // Its time begins once the engine has started it: the engine's edge counts it.
+        // The runtime enforces this timeout, counted from when the command actually starts.
         Probe::Exec { argv } => return exec(runtime, target, argv, limit_ms, is_early).await,
         Probe::Http { port, path } => timeout(limit, async { http(address(target, *port)?, path).await }).await,
         Probe::Tcp { port } => timeout(limit, async { tcp(address(target, *port)?).await }).await,

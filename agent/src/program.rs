@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::node;
 use crate::watchdog::Watchdog;
 
-/// Runs a command line, the program's own name first, until a signal; 0 when it ended because it was asked to.
+/// Runs the agent until a signal arrives, then exits with 0. `words` is argv, including the program name.
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     let config = Config::from(Args::parse_from(words));
     proto::journal::open("info");
@@ -43,14 +43,14 @@ async fn run(config: Config) -> anyhow::Result<()> {
             _ = interrupt.recv() => {}
             () = tell_service_manager(&pulse) => {}
         }
-        // Nothing is lost when it cannot be told: it sees the process end.
+        // A failure is harmless: systemd notices the exit anyway.
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
         on_signal.cancel();
     });
     Ok(node::run(config, stop).await?)
 }
 
-/// Says when the node works, and as long as its loop turns, if there is a service manager that asks. Never returns.
+/// Notifies systemd of readiness, then pings its watchdog as long as the worker loop makes progress. Never returns.
 async fn tell_service_manager(pulse: &Watchdog) {
     pulse.beyond(0).await;
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {

@@ -1,7 +1,6 @@
-//! The outbox of statuses: of each task how it ended last and the latest, at least once, in order per task.
+//! Outbox of task statuses: each task's latest status and last exit are delivered at least once, in order.
 //!
-//! Never waits for a server: the worker puts statuses in, the session takes batches out, and what was not acknowledged
-//! stays in.
+//! Never blocks on a server. The worker adds statuses, the session sends batches, and they stay until acknowledged.
 
 use proto::id::TaskId;
 use proto::task_state::{Phase, TaskStatus};
@@ -12,10 +11,10 @@ use tokio::sync::Notify;
 /// Reports in one batch: bounds the message and the log entry it becomes.
 const BATCH_MAX: usize = 128;
 
-/// A batch on its way.
+/// Status reports sent in one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// Its number, larger for a later one.
+    /// Increases with each batch; the acknowledgement refers to it.
     pub number: u64,
     /// In order per task.
     pub reports: Vec<(TaskId, TaskStatus)>,
@@ -28,36 +27,35 @@ pub struct Reporter {
     filled: Arc<Notify>,
 }
 
-/// What is to be said; one batch is on its way at a time.
+/// Unacknowledged statuses. At most one batch is in flight.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    /// Of each task at most two: an end that nobody has been told, and what came after it.
+    /// At most two per task: an exit that has not been reported yet, and the latest status.
     waiting: BTreeMap<TaskId, Vec<TaskStatus>>,
     sent: Option<Batch>,
     number: u64,
 }
 
 impl Reporter {
-    /// A task has a new status.
     pub fn put(&self, task: TaskId, status: TaskStatus) {
         self.lock().put(task, status);
         self.filled.notify_one();
     }
 
-    /// Completes when something may be waiting.
+    /// Completes when there may be statuses to send.
     pub async fn filled(&self) {
         self.filled.notified().await;
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Outbox> {
-        // Each method leaves the outbox whole, so one that panicked elsewhere does no harm.
+        // Every method leaves the outbox consistent, so a poisoned lock is safe to use.
         self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Outbox {
-    /// Takes in a status; an earlier one that was not sent yet is superseded, unless it says how an incarnation ended:
-    /// the cause of a restart would be lost otherwise.
+    /// Queues a status. It replaces the task's unsent one, unless that reports the exit of an earlier incarnation: the
+    /// cause of the restart would be lost.
     pub fn put(&mut self, task: TaskId, status: TaskStatus) {
         let waiting = self.waiting.entry(task).or_default();
         let ends = |s: &TaskStatus| matches!(s.phase, Phase::Exited | Phase::Failed);
@@ -67,12 +65,12 @@ impl Outbox {
         }
     }
 
-    /// Is anything waiting that is not on its way?
+    /// Whether there are statuses besides the batch in flight.
     pub fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// The next batch, unless one is on its way or nothing waits.
+    /// The next batch; `None` if one is in flight or the queue is empty.
     pub fn take(&mut self) -> Option<Batch> {
         if self.sent.is_some() || self.waiting.is_empty() {
             return None;
@@ -89,7 +87,7 @@ impl Outbox {
         Some(batch)
     }
 
-    /// The server has the batch with this number in its log. Returns whether it was the one on its way.
+    /// Handles the server's acknowledgement that a batch is committed. Returns whether it was the one in flight.
     pub fn acknowledged(&mut self, number: u64) -> bool {
         let ours = self.sent.as_ref().is_some_and(|batch| batch.number == number);
         if ours {
@@ -98,7 +96,7 @@ impl Outbox {
         ours
     }
 
-    /// The connection was lost, or the answer is overdue: what was on its way waits again, unless it was superseded.
+    /// Requeues the batch in flight after a disconnect or timeout, except for statuses superseded since.
     pub fn put_back(&mut self) {
         if let Some(batch) = self.sent.take() {
             let later = std::mem::take(&mut self.waiting);

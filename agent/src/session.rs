@@ -1,11 +1,11 @@
-//! The agent's connection to a server: says hello, keeps its lease, accepts sets, tables and requests, sends reports.
+//! The agent's session with a server: handshake, heartbeats and reports out; assignments and endpoints in.
 //!
 //! # Guarantees
-//! A set is accepted only for this node, from this cluster, and not older than the accepted one; it is on disk before
-//! anyone acts on it. While no server answers, nothing here touches what runs.
+//! An assignment set is accepted only if it is for this node and cluster and not older than the current one. It is
+//! persisted before it is acted on. Losing the server never affects running containers.
 //!
 //! # Caveats
-//! A set that cannot be written is not accepted: the node goes on with the earlier one.
+//! If a set cannot be persisted, the node continues with the previous one.
 
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::endpoint::EndpointTable;
@@ -52,48 +52,42 @@ const OUTGOING_MAX: usize = 64;
 pub enum SessionError {
     #[error("no server answers at {door}: {cause}")]
     Connect { door: String, cause: String },
-    /// It did not say welcome.
     #[error("the server at {door} did not say welcome")]
     NoWelcome { door: String },
-    /// They may not talk.
+    /// The handshake showed that agent and server are incompatible.
     #[error(transparent)]
     Hello(#[from] HelloProblem),
     /// The cluster does not have this node any more.
     #[error("{cause}")]
     Removed {
-        /// The server's words.
         cause: String,
-        /// By a State of this epoch and revision.
+        /// The version of the server's state that shows the removal.
         at: (Epoch, Revision),
     },
     #[error("the session ended: {cause}")]
     Ended { cause: String },
 }
 
-/// What a session needs.
 #[derive(Debug)]
 pub struct Session {
-    /// Where the server is.
     pub link: Link,
     pub node: NodeId,
-    /// The operator's labels of it.
+    /// Node labels from the agent's command line.
     pub labels: BTreeMap<String, String>,
-    /// Where accepted sets are kept.
     pub ledger: Arc<Ledger>,
-    /// The set accepted last.
+    /// The most recently accepted assignment set.
     pub accepted: watch::Sender<Option<Arc<AssignmentSet>>>,
-    /// The table names are answered from.
+    /// The endpoint table, for DNS and port forwarding.
     pub endpoints: watch::Sender<Arc<EndpointTable>>,
     pub reporter: Reporter,
     pub conditions: watch::Receiver<NodeConditions>,
-    /// What the worker says of itself.
+    /// The worker's published state.
     pub view: watch::Receiver<View>,
-    /// Logs that operators read.
     pub logs: LogStreams,
 }
 
 impl Session {
-    /// Holds a session, and another after it, until `stop`.
+    /// Keeps a session open until `stop`, reconnecting with backoff.
     pub async fn run(self, stop: CancellationToken) {
         let intake = Intake::new(self.accepted.clone());
         tokio::select! {
@@ -140,7 +134,7 @@ impl Session {
         }
     }
 
-    /// Says hello and waits for the welcome.
+    /// Connects and performs the handshake.
     async fn open(
         &mut self,
         out: &mpsc::Sender<v1::AgentMessage>,
@@ -166,8 +160,8 @@ impl Session {
         }
     }
 
-    /// The node was removed: what it ran is replaced, or is not wanted any more. It stops, and volumes stay on this host. A
-    /// server that lags behind may not know yet that it joined again.
+    /// Handles this node's removal from the cluster: stops all tasks and keeps their volumes. Ignored if `at` is older
+    /// than our assignments, because a lagging server may not know that the node has rejoined.
     fn dismiss(&self, intake: &Intake, cause: &str, at: (Epoch, Revision)) {
         let Some(current) = intake.newest() else { return tracing::error!(remedy = self.join_again(), "{cause}") };
         let nothing = nothing_of(&current);
@@ -177,7 +171,7 @@ impl Session {
         }
     }
 
-    /// What lets a node that was removed in again.
+    /// Instructions for the operator on how a removed node can rejoin.
     fn join_again(&self) -> String {
         match &self.link {
             Link::Remote(_) => "start this agent again with a fresh join token: `ctl token create agent`".to_owned(),
@@ -188,7 +182,7 @@ impl Session {
         }
     }
 
-    /// Is a join token for the other servers wanted of the one on this host?
+    /// Whether to ask the local server for a join token, which is needed to fail over to the other servers.
     async fn wants_token(&self) -> bool {
         let Link::Host(_) = &self.link else { return false };
         let ledger = Arc::clone(&self.ledger);
@@ -196,14 +190,14 @@ impl Session {
     }
 }
 
-/// The same set with each task to stop, and no port to publish.
+/// A copy of `set` that stops every task and publishes no ports.
 pub fn nothing_of(set: &AssignmentSet) -> AssignmentSet {
     let stop = |task: &Assignment| Assignment { desired: Desired::Stop, drain_ms: 0, drain_max_ms: 0, ..task.clone() };
     let tasks = set.tasks.iter().map(|(id, task)| (*id, stop(task))).collect();
     AssignmentSet { tasks, forwards: Vec::new(), remove_volumes: Vec::new(), ..set.clone() }
 }
 
-/// What a refusal says, or the end of a stream: that the node was removed is told apart.
+/// Converts a gRPC error: `Removed` if its metadata says that the node was removed, else `otherwise`.
 fn refused(status: &Status, otherwise: impl FnOnce(String) -> SessionError) -> SessionError {
     let said = status.metadata().get(proto::NODE_REMOVED).and_then(|value| value.to_str().ok()?.split_once(' '));
     let at = said.and_then(|(epoch, revision)| Some((Epoch(epoch.parse().ok()?), Revision(revision.parse().ok()?))));
@@ -242,7 +236,7 @@ fn jittered(pause: Duration) -> Duration {
     pause.mul_f64(0.5 + f64::from(random) / f64::from(u32::MAX))
 }
 
-/// One session that is held.
+/// The state of one established session.
 struct Connection<'a> {
     session: &'a mut Session,
     intake: &'a Intake,
@@ -260,7 +254,7 @@ impl<'a> Connection<'a> {
         Connection { session, intake, out, heartbeats: 0, begun: Instant::now(), pace, engine_told }
     }
 
-    /// Since the connection began.
+    /// Time since the connection was opened.
     fn now(&self) -> Time {
         Time(u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
@@ -322,7 +316,7 @@ impl<'a> Connection<'a> {
         self.send(v1::agent_message::Message::Heartbeat(beat)).await
     }
 
-    /// The engine may answer for the first time, or with another version, long after the hello.
+    /// Resends the node's facts if Docker's changed: it may come up, or be upgraded, after the handshake.
     async fn fingerprint(&mut self) -> bool {
         let engine = self.session.view.borrow().engine.clone();
         if engine == self.engine_told {
@@ -345,7 +339,7 @@ impl<'a> Connection<'a> {
         self.send(v1::agent_message::Message::Statuses(v1::StatusBatch { number, reports })).await
     }
 
-    /// Takes a message in. Never waits: heartbeats would wait, too.
+    /// Handles a message from the server. Must not block, or heartbeats would be delayed.
     fn received(&mut self, got: v1::ServerMessage) {
         use v1::server_message::Message;
         self.pace.heard(self.now());
@@ -376,7 +370,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Takes a set in: it is accepted once it is on disk.
+    /// Validates an assignment set and queues it for writing. It takes effect once persisted.
     fn take_set(&self, set: AssignmentSet) {
         match acceptable(&set, self.session.node, self.intake.newest().as_deref()) {
             Ok(()) => self.intake.take(set),
@@ -384,7 +378,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Remembers where the cluster's servers are: those that were named may all be gone one day.
+    /// Saves the current server addresses, since those given at startup may all be replaced over time.
     fn learn(&self, mut servers: Vec<String>) {
         servers.retain(|address| is_address(address));
         servers.truncate(SERVERS_KNOWN_MAX);
@@ -393,7 +387,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Beside all else: an engine or a registry may take its time.
+    /// Answers in a separate task, because Docker or a registry may be slow.
     fn answer_images(&self, asked: v1::AskImages) {
         let (runtime, out) = (self.session.logs.runtime(), self.out.clone());
         let containers = self.session.view.borrow().containers.clone();
@@ -404,7 +398,7 @@ impl<'a> Connection<'a> {
         });
     }
 
-    /// An older table than the current one is not taken.
+    /// Publishes the endpoint table, unless it is older than the current one.
     fn take_table(&self, table: EndpointTable) {
         self.session.endpoints.send_if_modified(|now| {
             let newer = may_replace(&table, now) && **now != table;

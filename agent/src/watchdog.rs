@@ -1,11 +1,11 @@
-//! Shows that the agent's one loop turns: a loop that hangs is told from one that has nothing to do.
+//! A liveness counter that distinguishes a hung worker loop from an idle one.
 //!
-//! Beaten by the worker, which turns at least every ten seconds; read by `program` for the service manager.
+//! The worker increments it at least every ten seconds; `program` reads it for systemd's watchdog.
 
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Counts the turns of a loop.
+/// Counts iterations of the worker loop.
 #[derive(Debug, Clone)]
 pub struct Watchdog(Arc<watch::Sender<u64>>);
 
@@ -15,22 +15,18 @@ impl Default for Watchdog {
     }
 }
 
-// === impl Pulse ===
-
 impl Watchdog {
-    /// One more turn.
     pub fn beat(&self) {
         self.0.send_modify(|turns| *turns += 1);
     }
 
-    /// Turns so far.
     pub fn count(&self) -> u64 {
         *self.0.borrow()
     }
 
-    /// Returns once there were more than `seen` turns.
+    /// Waits until the count exceeds `seen`.
     pub async fn beyond(&self, seen: u64) {
-        // The sender is this very value: it cannot be gone.
+        // Cannot fail: `self` owns the sender.
         let _ = self.0.subscribe().wait_for(|turns| *turns > seen).await;
     }
 }

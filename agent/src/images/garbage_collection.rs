@@ -1,9 +1,9 @@
-//! Images that this node pulled or that ctl built for it, and their end once no release has them any more.
+//! Removes images that this node pulled, or that ctl built for it, once no release refers to them.
 //!
-//! Never an image that somebody else made, loaded or pulled, never one of which a container is left, never by force. Which are
-//! needed is the servers' to say: without an answer all stay.
+//! Never removes other images or images that a container uses, and never forces. The servers say which images are
+//! unused; without their answer nothing is removed.
 //!
-//! One empty file for each, named after its id, whose time is when it was last needed: ctl writes into the same directory.
+//! Each image is tracked by an empty file named after its id, with its last use as mtime. ctl writes these too.
 
 use proto::id::NodeId;
 use proto::v1;
@@ -19,10 +19,10 @@ use crate::runtime::{ContainerRuntime, RuntimeError};
 use crate::session::link::Link;
 
 const LOOK_EVERY: Duration = Duration::from_secs(600);
-/// How long an image stays after it was last needed: one that was just built is in no release yet.
+/// How long an unused image is kept. A freshly built image is not part of a release yet.
 const KEPT_FOR: Duration = Duration::from_secs(3_600);
 
-/// The images of one node's directory.
+/// The directory of marker files for the images that this node may garbage-collect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnImages {
     dir: PathBuf,
@@ -31,19 +31,18 @@ pub struct OwnImages {
 // === impl OwnImages ===
 
 impl OwnImages {
-    /// Those of an agent's data directory.
     pub fn of(data_dir: &Path) -> OwnImages {
         OwnImages { dir: data_dir.join("images") }
     }
 
-    /// An image, by Docker's id, is ours, and needed now.
+    /// Marks the image with this Docker id as ours and as just used.
     pub fn note(&self, id: &str) -> io::Result<()> {
         fs::create_dir_all(&self.dir)?;
         File::create(self.path(id))?.set_modified(SystemTime::now())
     }
 
-    /// The same for an image that was made or pulled, unless it was there before: then it is somebody else's.
-    /// `before`: all images there were.
+    /// Marks an image that was just built or pulled, unless someone else had put it there. `before`: the ids of all
+    /// images before the build or pull.
     pub fn note_new<E>(&self, id: &str, before: Result<BTreeSet<String>, E>) {
         let is_ours = before.is_ok_and(|before| !before.contains(id)) || self.path(id).exists();
         if let Err(error) = if is_ours { self.note(id) } else { Ok(()) } {
@@ -51,7 +50,7 @@ impl OwnImages {
         }
     }
 
-    /// All of them with the time since each was last needed.
+    /// The ids of all tracked images, each with the time since its last use.
     pub fn all(&self) -> Vec<(String, Duration)> {
         let entries = fs::read_dir(&self.dir).into_iter().flatten().filter_map(Result::ok);
         let mut all: Vec<(String, Duration)> = entries
@@ -66,7 +65,7 @@ impl OwnImages {
     }
 
     fn forget(&self, id: &str) {
-        // Left there it is looked for once more.
+        // On failure the next collection tries again.
         let _ = fs::remove_file(self.path(id));
     }
 
@@ -74,7 +73,7 @@ impl OwnImages {
         self.dir.join(id.replace([':', '/'], "-"))
     }
 
-    /// Removes those that were not needed for `kept_for`. `unused`: ids that the servers know no release of.
+    /// Removes images that have been unused for `kept_for`. `unused`: the ids that no release refers to.
     pub async fn clear(&self, runtime: &dyn ContainerRuntime, unused: &[String], kept_for: Duration) {
         for (id, since) in self.all() {
             if !unused.contains(&id) {
@@ -85,7 +84,7 @@ impl OwnImages {
                         tracing::info!(image = id, "removed: no release has it any more");
                         self.forget(&id);
                     }
-                    // A container of it is left, or somebody gave it further names.
+                    // A container still uses the image, or someone added tags to it.
                     Err(RuntimeError::Conflict { .. }) => {}
                     Err(error) => tracing::debug!(image = id, %error, "an unused image stays"),
                 }
@@ -94,7 +93,7 @@ impl OwnImages {
     }
 }
 
-/// Looks now and then, until the agent stops.
+/// Collects unused images periodically until `stop`.
 pub async fn keep(
     own: OwnImages,
     runtime: Arc<dyn ContainerRuntime>,
@@ -125,11 +124,11 @@ pub async fn keep(
     }
 }
 
-/// Removes those that nobody could find any more: nothing needs them, and they have no name. For a node that is taken down.
+/// Removes our untagged images when the node is torn down.
 pub async fn clear_nameless(own: &OwnImages, runtime: &dyn ContainerRuntime) {
     for (id, _) in own.all() {
         if matches!(runtime.image(&id).await, Ok(Some(info)) if info.names.is_empty()) {
-            // Somebody else's container may be made from it.
+            // Fails harmlessly if someone else's container uses the image.
             let _ = runtime.remove_image(&id).await;
         }
     }

@@ -1,10 +1,10 @@
-//! Images built on this machine by the engine's own BuildKit, for `build:` in a one-node cluster.
+//! Builds images with the local Docker Engine's BuildKit, for `build:` in a one-node cluster.
 //!
-//! Never pushes, never keeps credentials. Called by ctl.
+//! Never pushes and never stores credentials. Called by ctl.
 //!
 //! # Flow
-//! Two connections to the engine: on one it is asked to solve the recipe (`solve`), on the other it asks us for files,
-//! secrets and SSH agents (`session`). Of the context only what the recipe copies and the engine has not yet is sent.
+//! One connection requests the build (`solve`). On a second, BuildKit calls back for files, secrets and SSH agents
+//! (`session`). Only context files that the Dockerfile copies and that BuildKit has not cached are sent.
 
 mod files;
 mod heredocs;
@@ -18,66 +18,48 @@ use super::{ContainerRuntime, RuntimeError};
 use proto::build::{BuildContext, BuildSpec, Dockerfile};
 use std::path::{Path, PathBuf};
 
-/// Something to show while it builds.
+/// A line of build progress for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BuildLine {
     /// A step begins.
     Step {
-        /// Which of how many, such as `2/5`, after its stage's name if it has one.
+        /// The step counter, such as `2/5`, preceded by the stage's name if it has one.
         place: String,
         instruction: String,
-        /// It is taken from the cache.
         is_cached: bool,
     },
     /// A line that a step wrote.
     Output(String),
-    /// What is not as asked, and does no harm.
+    /// A warning, such as about an ignored option.
     Notice(String),
 }
 
-/// Why there is no image.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// The context is not a directory.
     #[error("build context {path} is not a directory")]
-    NoContext {
-        /// Where it was looked for.
-        path: PathBuf,
-    },
-    /// The recipe is not there.
+    NoContext { path: PathBuf },
     #[error("there is no Dockerfile at {path}; write one, or name it with `build.dockerfile`")]
-    NoDockerfile {
-        /// Where it was looked for.
-        path: PathBuf,
-    },
-    /// The recipe cannot be read.
+    NoDockerfile { path: PathBuf },
     #[error("{path} cannot be read: {cause}")]
     Read { path: PathBuf, cause: std::io::Error },
-    /// The engine has no BuildKit.
     #[error(
         "the engine at {endpoint} cannot build with BuildKit; use Docker Engine 18.09 or later, or build the image elsewhere and name it in `image`"
     )]
     NoBuildKit { endpoint: String },
     /// The engine's BuildKit is too old for a part of the request.
     #[error("{what} needs Docker Engine 23 or later, and this one is {version}; {remedy}")]
-    TooOld {
-        what: String,
-        version: String,
-        /// What to do instead.
-        remedy: &'static str,
-    },
-    /// A step failed, or the recipe has an error.
+    TooOld { what: String, version: String, remedy: &'static str },
+    /// A step failed, or the Dockerfile is invalid.
     #[error("image `{tag}` cannot be built: {cause}{}", shown(step, tail))]
     Failed {
         tag: String,
-        /// BuildKit's words.
+        /// BuildKit's error message.
         cause: String,
-        /// The step it was at, empty before the first.
+        /// The failed step; empty if the build failed before the first one.
         step: String,
         /// The last lines that the step wrote.
         tail: Vec<String>,
     },
-    /// The engine did not do it.
     #[error(transparent)]
     Engine(#[from] RuntimeError),
 }
@@ -87,12 +69,12 @@ fn shown(step: &str, tail: &[String]) -> String {
     tail.iter().fold(step, |text, line| format!("{text}\n  | {line}"))
 }
 
-/// A recipe's text and how it is called in messages.
+/// A Dockerfile's text, and its name for messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Recipe {
     name: String,
     text: String,
-    /// The ignore file of this recipe alone.
+    /// The content of this Dockerfile's own `NAME.dockerignore`.
     ignore: Option<Vec<u8>>,
 }
 
@@ -139,7 +121,7 @@ fn is_before_23(api_version: &str) -> bool {
     minor.is_some_and(|minor| minor < 42)
 }
 
-/// The recipe, read here: it may lie outside of the context. `None`: it is part of a context that the engine fetches.
+/// Reads the Dockerfile, which may be outside the context. `None` if it is part of a remote context.
 fn recipe(spec: &BuildSpec) -> Result<Option<Recipe>, BuildError> {
     let directory = match &spec.context {
         BuildContext::Directory(path) if !path.is_dir() => return Err(BuildError::NoContext { path: path.clone() }),
@@ -166,7 +148,7 @@ fn recipe(spec: &BuildSpec) -> Result<Option<Recipe>, BuildError> {
     Ok(Some(Recipe { name, text, ignore }))
 }
 
-/// The image that a recipe names as its frontend, `# syntax=docker/dockerfile:1`: only a remark before all else can.
+/// The frontend image from a `# syntax=` directive, which is valid only in the Dockerfile's leading comments.
 fn frontend(text: &str) -> Option<&str> {
     let remarks = text.trim_start_matches('\u{feff}').lines().map_while(|line| line.trim().strip_prefix('#'));
     remarks.filter_map(|remark| remark.split_once('=')).find_map(|(name, value)| {

@@ -1,7 +1,7 @@
-//! The Docker Engine over its unix socket, through bollard.
+//! `ContainerRuntime` for the Docker Engine's unix socket, using bollard.
 //!
-//! Never decides and never waits without end: bollard's own timeout covers response headers only, so every call, its
-//! body included, runs inside a deadline of ours. Called by the worker, the prober, log streams, and ctl for builds.
+//! bollard's timeout covers only response headers, so every call gets our own deadline, which includes the body. Called
+//! by the worker, the prober, log streams, and by ctl for builds.
 
 mod build;
 mod containers;
@@ -37,28 +37,28 @@ use tokio::sync::Semaphore;
 
 /// Where the engine listens unless told otherwise.
 pub const DEFAULT_ENDPOINT: &str = "unix:///var/run/docker.sock";
-/// bollard's own limit, in seconds: beyond every deadline of ours.
+/// bollard's own timeout, set so high that our deadlines always fire first.
 const CLIENT_TIMEOUT_SECONDS: u64 = 7 * 24 * 3600;
-/// Pulls at one time.
+/// Maximum concurrent image pulls.
 const PULLS: usize = 3;
 
-/// How long each class of call may take, from asking to the end of the answer's body.
+/// Timeouts per kind of Docker call, from the request to the end of the response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Deadlines {
-    /// List, inspect and other questions.
+    /// List, inspect and other read-only calls.
     pub look: Duration,
-    /// One container's inspection within a list: a stuck one must not hold up the others.
+    /// Each inspect during a list. Shorter, so that one stuck container does not hold up the rest.
     pub look_within_list: Duration,
     /// Create and start.
     pub make: Duration,
-    /// What a stop may take beyond its grace.
+    /// Time allowed for a stop on top of the container's grace period.
     pub stop_beyond_grace: Duration,
     pub remove: Duration,
-    /// A question that goes on to a registry.
+    /// Calls for which Docker contacts a registry.
     pub registry: Duration,
-    /// Silence within a pull.
+    /// Longest time without progress during a pull.
     pub pull_silence: Duration,
-    /// Silence within a build, whose steps may compute for long without a word.
+    /// Longest time without output during a build. Steps may compute silently for a long time.
     pub build_silence: Duration,
 }
 
@@ -89,32 +89,32 @@ struct Shared {
     deadlines: Deadlines,
     /// What the operator of this node allows.
     allowed: BTreeSet<Permission>,
-    /// The client once its version is negotiated; emptied when the engine goes away, since another may come back.
+    /// The client, after API version negotiation. Cleared on disconnect, since Docker may come back upgraded.
     client: Mutex<Option<Docker>>,
     pulls: Semaphore,
-    /// Processors of the engine, 0 until asked.
+    /// Docker's CPU count; 0 until it has been queried.
     cpus: std::sync::atomic::AtomicU64,
-    /// Whether the bridge of the node's network can be seen from here; `None`: it never was.
+    /// Whether the node's bridge is visible in the agent's network namespace; `None` until known.
     sees_bridge: Mutex<Option<bool>>,
-    /// Whether the engine keeps output without end; `None` until a container was made. It may have another configuration
-    /// when it comes back.
+    /// Whether Docker's default log settings have no size limit. Learned from the first container created, and reset on
+    /// disconnect, since Docker may have been reconfigured.
     logs_without_end: Mutex<Option<bool>>,
-    /// Ends that the engine was asked about: it forgets them soon.
+    /// Caches whether containers exited on their own, because Docker's event history is short.
     ends: Mutex<ends::Ends>,
 }
 
 impl DockerRuntime {
-    /// An engine by its socket: `unix:///path` or a plain path. Nothing is asked yet.
+    /// `endpoint` is `unix:///path` or a plain path. Does not connect yet.
     pub fn new(endpoint: &str) -> DockerRuntime {
         DockerRuntime::with_deadlines(endpoint, Deadlines::default())
     }
 
-    /// The same on a node that allows more than nothing.
+    /// Like `new`, with the privileges that containers may request.
     pub fn allowing(endpoint: &str, allowed: BTreeSet<Permission>) -> DockerRuntime {
         DockerRuntime::made(endpoint, Deadlines::default(), allowed)
     }
 
-    /// The same with deadlines of one's own.
+    /// Like `new`, with custom timeouts.
     pub fn with_deadlines(endpoint: &str, deadlines: Deadlines) -> DockerRuntime {
         DockerRuntime::made(endpoint, deadlines, BTreeSet::new())
     }
@@ -135,7 +135,6 @@ impl DockerRuntime {
         }
     }
 
-    /// The socket as it was given.
     pub fn endpoint(&self) -> &str {
         &self.shared.endpoint
     }
@@ -149,8 +148,7 @@ impl DockerRuntime {
         endpoint.strip_prefix("unix://").unwrap_or(endpoint)
     }
 
-    /// The client, connected and with its version negotiated. Held by no lock while it asks: a hung engine must not
-    /// make callers queue behind each other.
+    /// The cached client, connecting if needed. Holds no lock meanwhile, so callers do not queue behind a hung Docker.
     async fn client(&self) -> Result<Docker, Error> {
         let known = self.shared.client.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(client) = known {
@@ -163,7 +161,7 @@ impl DockerRuntime {
         Ok(client)
     }
 
-    /// One call about one thing, whole within `limit`.
+    /// Runs one Docker call with the timeout `limit`. `call` and `thing` are used to classify and describe errors.
     async fn call<T, F, A>(
         &self,
         call: &'static str,
@@ -190,7 +188,7 @@ impl DockerRuntime {
         *self.shared.logs_without_end.lock().unwrap_or_else(PoisonError::into_inner) = without_end;
     }
 
-    /// What an error of bollard's means; forgets the client when the engine is gone.
+    /// Converts a bollard error, and drops the cached client if Docker is unreachable.
     fn failed(&self, call: &'static str, thing: Thing<'_>, error: Error) -> RuntimeError {
         let meant = failure::classify(self.endpoint(), call, thing, error);
         if matches!(meant, RuntimeError::Unreachable { .. }) {
@@ -205,7 +203,7 @@ fn deadline(call: &'static str, limit: Duration) -> RuntimeError {
     RuntimeError::Deadline { call, after_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX) }
 }
 
-/// Several calls that belong together, whole within `limit`.
+/// Runs several Docker calls under one timeout.
 async fn within<T>(
     call: &'static str,
     limit: Duration,
@@ -214,7 +212,7 @@ async fn within<T>(
     tokio::time::timeout(limit, steps).await.unwrap_or_else(|_| Err(deadline(call, limit)))
 }
 
-/// `Ok` where the thing is gone already.
+/// Treats `NotFound` as success.
 fn gone_is_fine(result: Result<(), RuntimeError>) -> Result<(), RuntimeError> {
     match result {
         Err(RuntimeError::NotFound { .. }) => Ok(()),

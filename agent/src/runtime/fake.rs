@@ -1,7 +1,7 @@
-//! A container engine in memory, for simulation and for tests of the worker and the prober.
+//! An in-memory `ContainerRuntime` for the simulator and for tests of the worker and the prober.
 //!
-//! Deterministic: ids and process ids are counted, time is what its owner says, nothing happens by itself. What goes
-//! wrong is scripted. Never reads a clock; waits (a grace, a command's time) are tokio's, so paused time drives them.
+//! Deterministic: ids and pids are counters, the test sets the wall time, and all exits and faults are scripted. Waits
+//! use Tokio's timers, so paused time drives them.
 
 mod world;
 
@@ -45,41 +45,40 @@ pub enum CallKind {
     RemoveVolume,
 }
 
-/// A call that was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
     pub kind: CallKind,
-    /// Of what: a container's or volume's name, an image's reference; empty for the engine itself.
+    /// The container name, volume name or image reference; empty for calls about the engine itself.
     pub subject: String,
 }
 
-/// What goes wrong with a call.
+/// A fault to inject into a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// It is not done, and this is the answer.
+    /// The call has no effect and returns this error.
     Fails(RuntimeError),
-    /// It is done, and yet this is the answer: an outcome that nobody knows.
+    /// The call takes effect but still returns this error.
     FailsAfter(RuntimeError),
-    /// It is not done, and no answer ever comes.
+    /// The call has no effect and never returns.
     Hangs,
-    /// It is done, and no answer ever comes.
+    /// The call takes effect but never returns.
     HangsAfter,
-    /// It is not done; the answer makes no sense.
+    /// The call has no effect and returns `RuntimeError::Nonsense`.
     Nonsense,
 }
 
-/// What comes of a command inside a container.
+/// The scripted result of an exec.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExecScript {
-    /// It ends at once.
+    /// The command exits immediately.
     Ends(ExecOutcome),
-    /// It runs past its time and is killed.
+    /// The command times out and is killed.
     Hangs,
-    /// The engine answers so.
+    /// The exec call returns this error.
     Fails(RuntimeError),
 }
 
-/// The engine. Clones are the same engine.
+/// Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct FakeRuntime {
     world: Arc<Mutex<World>>,
@@ -95,47 +94,44 @@ impl FakeRuntime {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The time it is.
     pub fn set_now(&self, now: Wall) {
         self.world().now = now;
     }
 
-    /// An image that is there.
+    /// Adds an image to the local store.
     pub fn add_image(&self, reference: &str, info: ImageInfo) {
         self.world().images.insert(reference.to_owned(), info);
     }
 
-    /// An image that can be pulled.
+    /// Makes an image available for pulling.
     pub fn add_to_registry(&self, reference: &str, info: ImageInfo) {
         self.world().registry.insert(reference.to_owned(), info);
     }
 
-    /// An image that is gone.
     pub fn remove_image(&self, reference: &str) {
         self.world().images.remove(reference);
     }
 
-    /// A volume that somebody else made.
+    /// Adds a volume as if it had been created outside the agent.
     pub fn add_volume(&self, name: &str) {
         self.world().volumes.insert(name.to_owned());
     }
 
-    /// The volumes there are, in order.
     pub fn volumes(&self) -> Vec<String> {
         self.world().volumes.iter().cloned().collect()
     }
 
-    /// What goes wrong with the next call of this kind that has no fault yet.
+    /// Queues a fault; each call of this kind consumes one.
     pub fn fault(&self, kind: CallKind, fault: Fault) {
         self.world().faults.entry(kind).or_default().push_back(fault);
     }
 
-    /// The faults that did not happen yet: a fault that was never met proves nothing.
+    /// The number of queued faults that have not fired, so that tests can assert that all did.
     pub fn faults_left(&self) -> usize {
         self.world().faults.values().map(|queue| queue.len()).sum()
     }
 
-    /// What comes of the next command in a container of this task; without a script, exit code 0.
+    /// Queues the result of the task's next exec. Unscripted execs exit with 0.
     pub fn script_exec(&self, task: TaskId, script: ExecScript) {
         self.world().execs.entry(task).or_default().push_back(script);
     }
@@ -145,39 +141,39 @@ impl FakeRuntime {
         self.world().exits_on_start.insert(image.to_owned(), exit_code);
     }
 
-    /// The task's process does not heed the stop signal.
+    /// Makes the task's process ignore the stop signal.
     pub fn ignore_stop(&self, task: TaskId) {
         self.world().deaf.insert(task);
     }
 
-    /// The task's process ends. `false` when none runs.
+    /// Makes the task's process exit. Returns false if it is not running.
     pub fn exit(&self, task: TaskId, exit_code: i32) -> bool {
         self.world().exit(task, exit_code, false)
     }
 
-    /// The kernel kills the task's process for its memory. `false` when none runs.
+    /// Simulates an OOM kill. Returns false if the task is not running.
     pub fn kill_for_memory(&self, task: TaskId) -> bool {
         self.world().exit(task, 137, true)
     }
 
-    /// Somebody removes the task's containers by hand, running or not.
+    /// Simulates `docker rm -f` on the task's containers.
     pub fn remove_by_hand(&self, task: TaskId) {
         self.world().remove_by_hand(task);
     }
 
-    /// The task's process writes.
+    /// Appends output to the task's container log.
     pub fn write_log(&self, task: TaskId, stderr: bool, bytes: &[u8]) {
         self.world().write_log(task, LogChunk { stderr, at_unix_ns: None, bytes: bytes.to_vec() });
     }
 
-    /// The engine goes away: every call is `Unreachable` and the streams of hints end. Processes go on.
+    /// Simulates a Docker outage: calls return `Unreachable` and event streams end. Containers keep running.
     pub fn engine_down(&self) {
         let mut world = self.world();
         world.down = true;
         world.listeners.clear();
     }
 
-    /// The engine is back. Without `live_restore` its processes ended with it, without a hint.
+    /// Ends the outage. Without `live_restore` all containers have exited, with no events.
     pub fn engine_up(&self, live_restore: bool) {
         let mut world = self.world();
         world.down = false;
@@ -186,7 +182,7 @@ impl FakeRuntime {
         }
     }
 
-    /// Hints are lost from now on, or not any more. Streams stay open.
+    /// Turns silent loss of events on or off. Event streams stay open.
     pub fn drop_hints(&self, lost: bool) {
         self.world().hints_lost = lost;
     }
@@ -196,27 +192,25 @@ impl FakeRuntime {
         self.world().calls.clone()
     }
 
-    /// How many calls of a kind there were.
     pub fn count(&self, kind: CallKind) -> usize {
         self.world().calls.iter().filter(|call| call.kind == kind).count()
     }
 
-    /// Forgets the calls so far.
     pub fn forget_calls(&self) {
         self.world().calls.clear();
     }
 
-    /// What is there, of every cluster and node, without a call: for assertions.
+    /// All containers of every cluster and node, for assertions. Not recorded as a call.
     pub fn containers(&self) -> Vec<SeenContainer> {
         self.world().seen(None)
     }
 
-    /// What the task's container was made from, without a call.
+    /// The request that created the task's container. Not recorded as a call.
     pub fn request(&self, task: TaskId) -> Option<CreateRequest> {
         self.world().request(task)
     }
 
-    /// Notes the call, meets its fault, does it.
+    /// Records the call, then runs `act` subject to any queued fault.
     async fn call<T>(
         &self,
         kind: CallKind,

@@ -1,7 +1,7 @@
-//! The edge towards containers: one narrow trait, its Docker form and a scripted fake.
+//! The container runtime abstraction: one trait, its Docker implementation and a scripted fake.
 //!
-//! Never decides: it does what it is told and says what it saw. Called by the worker, the prober and log streams.
-//! An answer that cannot be understood is an error, never "gone".
+//! Makes no decisions. Called by the worker, the prober and log streams. An unparsable response is an error and never
+//! means that an object is gone.
 
 pub mod build;
 pub mod docker;
@@ -18,7 +18,7 @@ use proto::spec::{ContainerSpec, HealthCheck, Hook};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// Who we are, for labels and names.
+/// The cluster and node, as used in the labels and names of Docker objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: ClusterId,
@@ -40,55 +40,47 @@ impl Identity {
 /// A container of ours as the engine lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SeenContainer {
-    /// Docker's id.
     pub id: String,
     /// Its name without the leading slash.
     pub name: String,
-    /// The task its label names.
+    /// Read from the container's labels, like the next four fields.
     pub task: TaskId,
-    /// Its service by its labels.
     pub service: ServiceKey,
-    /// Its slot by its label.
     pub slot: Slot,
-    /// Its generation by its label.
     pub generation: u64,
     /// Hash of the spec it was made from.
     pub spec_hash: String,
-    /// Docker's volumes in it, named or not: path inside to name in Docker.
+    /// Named and anonymous volumes: container path to Docker volume name.
     pub volumes: BTreeMap<String, String>,
     pub state: SeenState,
 }
 
-/// Where a container is.
+/// A container's state as Docker reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SeenState {
     /// Made, never started.
     Created,
-    /// Its process runs.
     Running {
         started_at: Wall,
         /// Its process id on the host.
         pid: i64,
     },
-    /// Its process ended.
     Exited {
-        /// When it had started.
         started_at: Option<Wall>,
         finished_at: Option<Wall>,
         exit_code: i32,
-        /// Killed by the kernel for memory.
         oom_killed: bool,
-        /// What the engine says of it, such as why it could not start.
+        /// Docker's error message, such as why the container could not start.
         error: String,
-        /// With exit code 0: nobody had asked it to end. False where the engine does not know any more.
+        /// Exited with 0 without being asked to stop. False if Docker's events no longer show it.
         by_itself: bool,
     },
-    /// Paused, restarting, dead, or a word we do not know: wait and look again.
+    /// Paused, restarting, dead or unrecognized. The caller waits and inspects again.
     Other(String),
 }
 
 impl SeenState {
-    /// The same with what is known of how its process came to end.
+    /// Sets `by_itself` if the state is `Exited`.
     pub fn ended(mut self, by: bool) -> SeenState {
         if let SeenState::Exited { by_itself, .. } = &mut self {
             *by_itself = by;
@@ -97,14 +89,12 @@ impl SeenState {
     }
 }
 
-/// Something happened to a container of ours: a hint to look again.
+/// A Docker event for one of our containers. Only a hint to inspect it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hint {
-    /// Docker's id of the container.
     pub container_id: String,
-    /// The task its label names.
     pub task: TaskId,
-    /// The engine's word: `die`, `start`, `destroy`, `oom`, ...
+    /// Docker's event action: `die`, `start`, `destroy`, `oom`, ...
     pub action: String,
 }
 
@@ -117,27 +107,26 @@ pub struct CreateRequest {
     pub network: NodeNetwork,
     /// Host path to the resolv.conf to mount over the container's.
     pub resolv_conf: PathBuf,
-    /// Host paths of the configs and secrets, by their target inside; mounted read-only.
+    /// Configs and secrets to mount read-only: container path to host path.
     pub files: BTreeMap<String, PathBuf>,
     /// Container name to use.
     pub name: String,
-    /// The volumes without a name that it gets, path inside to name in Docker: those that its image declares among them.
+    /// Anonymous volumes, including those that the image declares: container path to Docker volume name.
     pub volumes: BTreeMap<String, String>,
 }
 
 /// One line or part of a container's output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogChunk {
-    /// From stderr rather than stdout.
     pub stderr: bool,
-    /// When the engine read it, in nanoseconds since 1970.
+    /// Docker's timestamp of the line.
     pub at_unix_ns: Option<u64>,
     /// Bytes as written, the line end included.
     pub bytes: Vec<u8>,
 }
 
 impl LogChunk {
-    /// When the engine read it.
+    /// Docker's timestamp of the line, in milliseconds.
     pub fn at(&self) -> Option<Wall> {
         self.at_unix_ns.map(|at| Wall(at / 1_000_000))
     }
@@ -146,15 +135,14 @@ impl LogChunk {
 /// Which part of a log is asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogQuery {
-    /// Go on as it grows.
+    /// Keep streaming new lines.
     pub follow: bool,
-    /// Only the last so many lines; `None`: all.
+    /// Only this many lines from the end; `None` for all.
     pub tail: Option<u64>,
-    /// Only since then.
     pub since: Option<Wall>,
 }
 
-/// What came of a command inside a container.
+/// The result of a command run inside a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExecOutcome {
     pub exit_code: i64,
@@ -162,24 +150,22 @@ pub struct ExecOutcome {
     pub output: String,
 }
 
-/// What a node's engine is.
+/// Version and capacity of the node's Docker Engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineInfo {
     pub version: String,
     pub api_version: String,
-    /// `linux`.
+    /// For example `linux`.
     pub os: String,
-    /// `x86_64`.
+    /// For example `x86_64`.
     pub arch: String,
-    /// Processors it may use.
     pub cpus: u64,
-    /// Bytes of memory it may use.
     pub memory_bytes: u64,
-    /// What the node can do and allows with it, as placement knows it (`proto::needs`).
+    /// Capabilities and allowed privileges, which the scheduler matches against `proto::needs`.
     pub features: BTreeSet<String>,
 }
 
-/// What the image says that matters before a container is made.
+/// The image metadata that the agent uses.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ImageInfo {
     /// Docker's id of the image, `sha256:...`.
@@ -188,109 +174,83 @@ pub struct ImageInfo {
     pub health: Option<HealthCheck>,
     /// Ports it exposes, tcp and udp together.
     pub exposed: Vec<proto::spec::ExposedPort>,
-    /// What it is made for, `OS/ARCH[/VARIANT]`; empty when it does not say.
+    /// `OS/ARCH[/VARIANT]`; empty if the image does not specify it.
     pub platform: String,
-    /// Paths of its data (VOLUME): each gets a volume, whatever the manifest says.
+    /// The image's `VOLUME` paths. Each gets a volume even if the manifest does not mention it.
     pub volumes: Vec<String>,
-    /// What it is called here, `NAME:TAG`.
+    /// Local tags, as `NAME:TAG`.
     pub names: Vec<String>,
-    /// What it is called in registries, `NAME@sha256:...`.
+    /// Registry digests, as `NAME@sha256:...`.
     pub digests: Vec<String>,
     /// When it was built.
     pub created: Option<Wall>,
 }
 
-/// A container that was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Created {
-    /// Docker's id.
     pub id: String,
-    /// What the engine could not do of what it was asked for, in its words.
+    /// Warnings about settings that could not be applied.
     pub warnings: Vec<String>,
 }
 
-/// Why the engine did not do it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuntimeError {
-    /// The engine does not answer: nothing is known.
+    /// Docker does not respond, so the outcome is unknown.
     #[error("the Docker Engine at {endpoint} does not answer: {cause}")]
     Unreachable { endpoint: String, cause: String },
     /// Our own deadline passed; the outcome is unknown.
     #[error("the Docker Engine did not finish `{call}` within {after_ms} ms; its outcome is unknown")]
-    Deadline {
-        call: &'static str,
-        /// After how long we gave up.
-        after_ms: u64,
-    },
-    /// It is not there. Only for an answer that says so plainly (404 for that very object).
+    Deadline { call: &'static str, after_ms: u64 },
+    /// Only for an explicit 404 about the requested object itself.
     #[error("{what} does not exist")]
     NotFound { what: String },
-    /// The image is not to be had.
     #[error("image `{image}` cannot be pulled: {cause}")]
-    Pull {
-        image: String,
-        /// The engine's reason, shortened.
-        cause: String,
-    },
-    /// The node does not allow it, or its engine cannot: said before the engine was asked.
+    Pull { image: String, cause: String },
+    /// The spec needs a privilege or Docker feature that this node lacks. Detected before calling Docker.
     #[error("{lack}")]
-    Lacking {
-        /// What is lacking, and the remedy.
-        lack: Lack,
-    },
+    Lacking { lack: Lack },
     /// A name, address or port is taken.
     #[error("{what} is taken: {cause}")]
-    Conflict {
-        what: String,
-        /// The engine's words.
-        cause: String,
-    },
-    /// A command inside a container did not end in its time and was killed. The engine itself answers.
+    Conflict { what: String, cause: String },
+    /// An exec timed out and was killed. Docker itself is responsive.
     #[error("the command did not end within {after_ms} ms and was killed")]
     CommandTimeout {
-        /// The time it had.
         after_ms: u64,
-        /// The end of what it had written, at most 4 KiB.
+        /// The last 4 KiB of the command's output.
         output: String,
     },
     #[error("the Docker Engine refused `{call}`: {cause}")]
-    Refused {
-        call: &'static str,
-        /// The engine's words.
-        cause: String,
-    },
-    /// The engine answered what we cannot understand: nothing is known.
+    Refused { call: &'static str, cause: String },
+    /// Docker's response could not be parsed, so the outcome is unknown.
     #[error("the Docker Engine's answer to `{call}` cannot be understood: {cause}")]
     Nonsense { call: &'static str, cause: String },
 }
 
-/// What a node can do with containers. Every call ends within its own deadline, bodies included.
+/// Container operations on one node. Every call has a timeout, which includes reading the response body.
 #[async_trait]
 pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
-    /// The engine itself.
     async fn info(&self) -> Result<EngineInfo, RuntimeError>;
     /// Makes the node's network (a bridge with that subnet and gateway) when it is absent; checks it when it is there.
     /// Returns the bridge's interface name.
     async fn ensure_network(&self, identity: &Identity, network: &NodeNetwork) -> Result<String, RuntimeError>;
-    /// Removes the node's network.
     async fn remove_network(&self, identity: &Identity) -> Result<(), RuntimeError>;
     /// The image, `None` when it is absent.
     async fn image(&self, reference: &str) -> Result<Option<ImageInfo>, RuntimeError>;
-    /// Pulls an image to the end, for that platform if one is named.
+    /// Pulls an image, optionally for a given platform, and waits for completion.
     async fn pull(&self, reference: &str, platform: Option<&str>) -> Result<(), RuntimeError>;
     /// Docker's ids of all images.
     async fn images(&self) -> Result<BTreeSet<String>, RuntimeError> {
         Ok(BTreeSet::new())
     }
-    /// The image that a container was made from; `None` when nobody can say.
+    /// The image that a container was created from; `None` if unknown.
     async fn image_of(&self, _container_id: &str) -> Result<Option<ImageInfo>, RuntimeError> {
         Ok(None)
     }
-    /// The digest that an image's registry has for its name now. Nothing is pulled.
+    /// Resolves `reference` to its current digest in the registry, without pulling.
     async fn registry_digest(&self, reference: &str) -> Result<String, RuntimeError> {
         Err(RuntimeError::NotFound { what: format!("`{reference}` in a registry") })
     }
-    /// Gives an image a name that no other has.
+    /// Tags an image, unless another image already has that tag.
     async fn name_image(&self, _reference: &str, _name: &str) -> Result<(), RuntimeError> {
         Ok(())
     }
@@ -298,8 +258,8 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     async fn remove_image(&self, _id: &str) -> Result<(), RuntimeError> {
         Ok(())
     }
-    /// May such a container be made here? `Lacking` when the node does not allow it, or its engine cannot. For before its
-    /// image is pulled; `create` asks again.
+    /// Returns `Lacking` if the spec needs a privilege or Docker feature that this node lacks. Lets callers fail before
+    /// pulling the image; `create` checks again.
     async fn admits(&self, spec: &ContainerSpec) -> Result<(), RuntimeError>;
     /// Makes a container, not started. Named volumes are made when absent.
     async fn create(&self, request: &CreateRequest) -> Result<Created, RuntimeError>;
@@ -307,25 +267,23 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     async fn start(&self, container_id: &str) -> Result<(), RuntimeError>;
     /// Sends the stop signal, waits the grace, then SIGKILL. An absent or stopped container is Ok.
     async fn stop(&self, container_id: &str, grace_ms: u64) -> Result<(), RuntimeError>;
-    /// Removes a stopped container, and nothing that it kept data in. An absent container is Ok.
+    /// Removes a stopped container but keeps its data volumes. An absent container is Ok.
     async fn remove(&self, container_id: &str) -> Result<(), RuntimeError>;
     /// Gives a container another name, running or not.
     async fn rename(&self, container_id: &str, name: &str) -> Result<(), RuntimeError>;
-    /// All containers labelled for this cluster and node, whole or an error.
+    /// All containers labelled for this cluster and node. Never returns a partial list.
     async fn list(&self, identity: &Identity) -> Result<Vec<SeenContainer>, RuntimeError>;
-    /// One container by id.
     async fn inspect(&self, container_id: &str) -> Result<SeenContainer, RuntimeError>;
-    /// Hints from now on. The stream ends when the engine goes away; what happened in between must be looked up.
+    /// Subscribes to container events. The stream ends on disconnect; the caller must then list again.
     async fn events(&self, identity: &Identity)
     -> Result<BoxStream<'static, Result<Hint, RuntimeError>>, RuntimeError>;
     /// Runs a command inside; killed at the deadline (`CommandTimeout`). `Deadline` says the engine hung instead.
     async fn exec(&self, container_id: &str, argv: &[String], timeout_ms: u64) -> Result<ExecOutcome, RuntimeError>;
-    /// `UID:GID` that its server runs as, if that is not root: many images begin as root and leave it.
+    /// `UID:GID` of the container's application, if not root. Many images start as root and then drop privileges.
     async fn server_user(&self, _container_id: &str) -> Option<String> {
         None
     }
-    /// Runs a hook inside, as `exec` runs a command, with its own user, directory, variables and privileges. Without them
-    /// where containers are only played.
+    /// Like `exec`, with the hook's user, directory, environment and privileges. The default, for fakes, ignores those.
     async fn run_hook(&self, container_id: &str, hook: &Hook, timeout_ms: u64) -> Result<ExecOutcome, RuntimeError> {
         self.exec(container_id, &hook.command, timeout_ms).await
     }

@@ -1,6 +1,6 @@
-//! Between our words and the engine's: what to make becomes request bodies, what it answers becomes what we saw.
+//! Converts our specs to Docker API requests, and Docker's responses to our types.
 //!
-//! Pure: never talks to an engine, never reads a file or a clock. Called by `docker`.
+//! Pure: no Docker calls, files or clock. Called by `docker`.
 
 pub mod abilities;
 pub mod image;
@@ -28,30 +28,27 @@ use std::net::IpAddr;
 
 /// Label of the one container that a task has today.
 pub const MAIN_CONTAINER: &str = "main";
-/// Where every container looks for its resolver.
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// Longest host name; the kernel takes 64, the engine checks for 63.
 const HOSTNAME_MAX: usize = 63;
 const CREATE: &str = "create a container";
 
-/// What must be known of engine and image before a container's body can be written.
+/// Facts about Docker and the image that `create_body` needs.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Facts {
-    /// Processors the engine has: it refuses a higher limit, though such a limit only means "all". 0: not known.
+    /// Docker's CPU count, or 0 if unknown. CPU limits are clamped to it, because Docker rejects higher ones.
     pub cpus: u64,
-    /// The image's entry point. Only asked for when the command is cleared: the engine takes the image's command
-    /// unless an entry point is named.
+    /// Needed only for `command: []`: Docker falls back to the image's command unless an entrypoint is given.
     pub image_entrypoint: Option<Vec<String>>,
-    /// What the node can do and allows.
+    /// The node's capabilities and allowed privileges.
     pub features: BTreeSet<String>,
-    /// The engine's own socket, which no container may have without being allowed to.
+    /// Path of Docker's socket. Mounting it needs a permission.
     pub engine_socket: String,
-    /// The engine keeps output without end unless it is told otherwise.
+    /// Docker's default log settings have no size limit.
     pub logs_without_end: bool,
 }
 
-/// Size of one file of output and how many there are, where neither manifest nor engine says it: 50 MB of short lines are
-/// whole, and a chatty container does not fill the disk.
+/// Log rotation if neither the manifest nor Docker sets any: keeps ample history without filling the disk.
 pub const LOG_FILES: [(&str, &str); 2] = [("max-size", "50m"), ("max-file", "3")];
 
 /// Whether `Facts::image_entrypoint` is needed for this container.
@@ -59,7 +56,7 @@ pub fn needs_image_entrypoint(spec: &ContainerSpec) -> bool {
     spec.entrypoint.is_none() && spec.command.as_ref().is_some_and(Vec::is_empty)
 }
 
-/// The reference to make a container from: the image that the release has, else whatever the name means.
+/// The image to run: the id or digest pinned by the release, or else the name from the manifest.
 pub fn image_reference(spec: &ContainerSpec) -> Cow<'_, str> {
     match (spec.image_id.as_str(), spec.image_digest.as_str()) {
         ("", "") => Cow::Borrowed(&spec.image),
@@ -68,11 +65,10 @@ pub fn image_reference(spec: &ContainerSpec) -> Cow<'_, str> {
     }
 }
 
-/// The body of "create a container". Nothing in it opens the host but what the node allows, and its restarts are ours,
-/// not the engine's.
+/// The body of Docker's create request. Grants only the host access that the node allows, and leaves restarts to us.
 ///
 /// # Errors
-/// `Lacking` when the node does not allow it or its engine cannot do it; `Refused` when the request contradicts itself: a volume or file that the assignment does not carry.
+/// `Lacking` if the node lacks a permission or feature; `Refused` if a mounted volume or file is not in the request.
 pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCreateBody, RuntimeError> {
     let assignment = &request.assignment;
     let spec = &*assignment.container;
@@ -80,7 +76,7 @@ pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCr
         return Err(RuntimeError::Lacking { lack });
     }
     let entrypoint = match needs_image_entrypoint(spec) {
-        // An empty word stands for "no entry point, and not the image's command either".
+        // To Docker, `[""]` means no entrypoint and no fallback to the image's command.
         true => Some(facts.image_entrypoint.clone().unwrap_or_else(|| vec![String::new()])),
         false => spec.entrypoint.clone(),
     };
@@ -106,7 +102,7 @@ pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCr
     })
 }
 
-/// The body of "make a command" inside a container.
+/// The body of Docker's exec create request.
 pub fn command(argv: &[String]) -> ExecConfig {
     ExecConfig {
         attach_stdout: Some(true),
@@ -116,7 +112,7 @@ pub fn command(argv: &[String]) -> ExecConfig {
     }
 }
 
-/// The same of a hook.
+/// The exec create request for a lifecycle hook.
 pub fn hook(hook: &Hook) -> ExecConfig {
     ExecConfig {
         user: hook.user.clone(),
@@ -127,7 +123,7 @@ pub fn hook(hook: &Hook) -> ExecConfig {
     }
 }
 
-/// A name without a value takes the image's own away.
+/// The `Env` list. An entry without `=` unsets a variable that the image defines.
 fn environment(spec: &ContainerSpec) -> Vec<String> {
     let set = spec.environment.iter().map(|(name, value)| format!("{name}={value}"));
     set.chain(spec.unset_environment.iter().cloned()).collect()
@@ -153,7 +149,7 @@ fn labels(request: &CreateRequest) -> HashMap<String, String> {
     theirs.chain(ours.into_iter().map(|(k, v)| (k.to_owned(), v))).collect()
 }
 
-/// As written, else `SERVICE-SLOT`, the service cut so that the slot stays readable.
+/// The manifest's `hostname`, or else `SERVICE-SLOT` with the service name truncated to fit.
 fn hostname(assignment: &Assignment) -> String {
     if let Some(name) = &assignment.container.hostname {
         return name.clone();
@@ -199,8 +195,8 @@ fn host_config(request: &CreateRequest, facts: &Facts) -> Result<HostConfig, Run
     Ok(host)
 }
 
-/// A line of `/etc/hosts` in the engine's form. Without an address it is the node's own on this network: the engine's
-/// word `host-gateway` would mean its default bridge, which containers of ours are not on.
+/// An `ExtraHosts` entry. Resolves `host-gateway` to our bridge's gateway; Docker would use its default bridge, which
+/// our containers are not on.
 fn host_line(entry: &HostEntry, request: &CreateRequest) -> String {
     format!("{}:{}", entry.name, entry.address.unwrap_or(IpAddr::V4(request.network.gateway)))
 }
@@ -221,7 +217,7 @@ fn clamped(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-/// The engine refuses less than a hundredth of a processor and more than it has.
+/// Converts millicores, clamped to what Docker accepts: from 0.01 CPU to the host's CPU count.
 fn nano_cpus(millis: u64, cpus: u64) -> i64 {
     let most = if cpus == 0 { u64::MAX } else { cpus.saturating_mul(1000) };
     clamped(millis.max(10).min(most).saturating_mul(1_000_000))
@@ -260,7 +256,7 @@ fn networking(request: &CreateRequest) -> NetworkingConfig {
 /// The engine's option that names a bridge's interface.
 pub const BRIDGE_NAME_OPTION: &str = "com.docker.network.bridge.name";
 
-/// The body of "make the node's network": a bridge with this subnet, with masquerading and traffic between containers.
+/// The request that creates the node's network: a bridge with masquerading and inter-container traffic.
 pub fn network_body(identity: &Identity, network: &NodeNetwork) -> NetworkCreateRequest {
     let options = [
         (BRIDGE_NAME_OPTION, identity.bridge_name()),

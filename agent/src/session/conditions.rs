@@ -1,11 +1,11 @@
-//! The node's conditions, put together from what the worker, the forwarder and the resolver say of theirs.
+//! Combines the states of the worker, the port forwarder and the DNS server into the node's conditions.
 
 use proto::node::{ForwardStatus, NodeConditions};
 use tokio::sync::watch;
 
 use crate::worker::View;
 
-/// Tells them anew whenever one changes, until its sources end.
+/// Republishes `conditions` whenever an input changes, until an input channel closes.
 pub(crate) async fn keep(
     mut view: watch::Receiver<View>,
     mut forwards: watch::Receiver<Vec<ForwardStatus>>,

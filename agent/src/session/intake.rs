@@ -1,8 +1,8 @@
-//! What a session is told and the ledger keeps, on its way to the disk: beside the session, so that a slow disk holds up no
-//! heartbeat.
+//! Persists what the server sends, outside the session loop, so that a slow disk does not delay heartbeats.
 //!
 //! # Guarantees
-//! A set is accepted once it is on disk, and not before. Of several that come meanwhile only the newest is written.
+//! An assignment set takes effect only once it is on disk. Of those that arrive during a write, only the newest is
+//! kept.
 
 use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
@@ -12,15 +12,14 @@ use tokio::sync::watch;
 
 use crate::ledger::Ledger;
 
-/// Time between two tables that are written.
+/// Minimum interval between writes of the endpoint table.
 const TABLE_EVERY: Duration = Duration::from_secs(1);
 
-/// On its way to the disk.
 #[derive(Debug, Clone)]
 pub(super) struct Intake {
     /// The newest set that is not written yet.
     set: watch::Sender<Option<Arc<AssignmentSet>>>,
-    /// Where the servers are, as it was told last.
+    /// The most recently received server addresses.
     servers: watch::Sender<Vec<String>>,
     accepted: watch::Sender<Option<Arc<AssignmentSet>>>,
 }
@@ -28,27 +27,26 @@ pub(super) struct Intake {
 // === impl Intake ===
 
 impl Intake {
-    /// Nothing is on its way.
     pub(super) fn new(accepted: watch::Sender<Option<Arc<AssignmentSet>>>) -> Intake {
         Intake { set: watch::channel(None).0, servers: watch::channel(Vec::new()).0, accepted }
     }
 
-    /// The newest set that may come to be accepted, or is.
+    /// The newest assignment set, whether pending or already persisted.
     pub(super) fn newest(&self) -> Option<Arc<AssignmentSet>> {
         self.set.borrow().clone().or_else(|| self.accepted.borrow().clone())
     }
 
-    /// Has a set written and accepted, in the place of one that still waits.
+    /// Queues an assignment set to be persisted and published, replacing any pending one.
     pub(super) fn take(&self, set: AssignmentSet) {
         self.set.send_replace(Some(Arc::new(set)));
     }
 
-    /// Has the servers' addresses written.
+    /// Queues the server addresses to be persisted.
     pub(super) fn take_servers(&self, servers: Vec<String>) {
         self.servers.send_replace(servers);
     }
 
-    /// Writes what comes. Never returns.
+    /// Runs the writers. Never returns.
     pub(super) async fn run(self, ledger: Arc<Ledger>, tables: watch::Receiver<Arc<EndpointTable>>) {
         tokio::join!(self.accept_sets(&ledger), self.keep_servers(&ledger), keep_tables(tables, &ledger));
     }
@@ -58,7 +56,7 @@ impl Intake {
         loop {
             let next = waiting.borrow_and_update().clone();
             let Some(set) = next else {
-                // Its sender is this very value.
+                // Cannot fail: `self` owns the sender.
                 let _ = waiting.changed().await;
                 continue;
             };
@@ -74,7 +72,7 @@ impl Intake {
         }
     }
 
-    /// Is it on disk? One that cannot be written is not accepted: the server sends it again.
+    /// Persists the set if it changed. On failure returns false; the server will send the set again.
     async fn is_kept(&self, ledger: &Arc<Ledger>, set: &Arc<AssignmentSet>) -> bool {
         let accepted = self.accepted.borrow().clone();
         if accepted.is_some_and(|accepted| *accepted == AssignmentSet { session: accepted.session, ..(**set).clone() })
@@ -105,7 +103,7 @@ impl Intake {
     }
 }
 
-/// The table is kept so that names resolve after a restart without a server; at most once a second.
+/// Persists the endpoint table, at most once a second, so that DNS works after a restart without a server.
 async fn keep_tables(mut tables: watch::Receiver<Arc<EndpointTable>>, ledger: &Arc<Ledger>) {
     while tables.changed().await.is_ok() {
         tokio::time::sleep(TABLE_EVERY).await;

@@ -1,6 +1,6 @@
-//! The way to a server: a socket of this host, servers of other hosts over TLS, or the one first and then the others.
+//! The transport to a server: a local unix socket, TLS to remote servers, or the socket with TLS as a fallback.
 //!
-//! Never says anything. Called by the session, by whoever fetches contents, and by tests.
+//! Used by the session, and to fetch configs and secrets.
 
 use async_trait::async_trait;
 use hyper_util::rt::TokioIo;
@@ -21,53 +21,52 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::files::BlobSource;
 
-/// Time for a server to accept a connection and to say welcome.
 const WELCOME_WITHIN: Duration = Duration::from_secs(5);
 /// Time for a server to send a config or secret.
 const FETCHED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Where the server is, as the operator says it.
+/// The server address from the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Door {
     /// A Unix socket of this host.
     Unix(PathBuf),
-    /// Servers of other hosts.
+    /// Remote servers, over TLS.
     Join(Join),
 }
 
 /// How a node finds its cluster on other hosts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Join {
-    /// `HOST:PORT` of the agents' door of each server; empty: those of the last time.
+    /// `HOST:PORT` of each server's agent listener. If empty, the stored addresses are used.
     pub servers: Vec<String>,
-    /// The file with the join token; needed until the node is known, and after its certificate has expired.
+    /// Needed for the first join, and again if the certificate has expired.
     pub token_file: Option<PathBuf>,
 }
 
-/// The way to a server.
+/// The transport to a server.
 #[derive(Debug, Clone)]
 pub enum Link {
     /// A Unix socket of this host.
     Unix(PathBuf),
-    /// The same, and other servers while nobody answers there.
+    /// A local unix socket, with failover to the other servers.
     Host(Arc<Host>),
     /// Servers of other hosts, over TLS.
     Remote(Arc<Remote>),
 }
 
-/// A server on the agent's own host, and the others of its cluster.
+/// The server on the agent's own host, and the remote servers to fail over to.
 #[derive(Debug)]
 pub struct Host {
     socket: PathBuf,
-    /// The others, once this node is known to them.
+    /// The remote servers, once this node has a certificate for them.
     others: Mutex<Option<Arc<Remote>>>,
-    /// The others are asked first the next time: the server here answered last, and was of no use.
+    /// Try the remote servers first, because the last session with the local one failed.
     others_first: AtomicBool,
-    /// What the server here offered last: a join token for the others.
+    /// The latest join token from the local server, for getting a certificate.
     offer: watch::Sender<Option<v1::JoinOffer>>,
 }
 
-/// The URI is not used: the connector knows where.
+/// The URI is a placeholder; the connector chooses the address.
 fn endpoint() -> Endpoint {
     Endpoint::from_static("http://server.wherry")
         .http2_keep_alive_interval(Duration::from_secs(2))
@@ -75,7 +74,6 @@ fn endpoint() -> Endpoint {
         .keep_alive_while_idle(true)
 }
 
-/// A client of the agents' door.
 fn client(channel: Channel) -> AgentsClient<Channel> {
     AgentsClient::new(channel).max_decoding_message_size(MESSAGE_MAX_BYTES).max_encoding_message_size(MESSAGE_MAX_BYTES)
 }
@@ -83,22 +81,21 @@ fn client(channel: Channel) -> AgentsClient<Channel> {
 // === impl Host ===
 
 impl Host {
-    /// Behind this socket; the others are not known yet.
     pub fn new(socket: PathBuf) -> Host {
         Host { socket, others: Mutex::default(), others_first: AtomicBool::new(false), offer: watch::channel(None).0 }
     }
 
-    /// The other servers, once this node is known to them.
+    /// The remote servers, once this node has a certificate for them.
     pub fn others(&self) -> Option<Arc<Remote>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// This node is known to the other servers from now on.
+    /// Enables failover to the remote servers, now that this node has a certificate.
     pub fn joined(&self, others: Arc<Remote>) {
         *self.others.lock().unwrap_or_else(PoisonError::into_inner) = Some(others);
     }
 
-    /// The server here offers a join token.
+    /// Publishes a join token received from the local server.
     pub(super) fn offered(&self, offer: v1::JoinOffer) {
         self.offer.send_replace(Some(offer));
     }
@@ -166,12 +163,11 @@ impl Link {
         }
     }
 
-    /// A client on that channel.
     pub fn client(&self) -> AgentsClient<Channel> {
         client(self.channel())
     }
 
-    /// As a person reads it.
+    /// The server addresses, for messages.
     pub(super) fn address(&self) -> String {
         match self {
             Link::Unix(path) => path.display().to_string(),
@@ -183,7 +179,7 @@ impl Link {
         }
     }
 
-    /// Time for a server to accept a connection and to say welcome.
+    /// Timeout for connecting plus the handshake.
     pub(super) fn welcome_within(&self) -> Duration {
         match self {
             Link::Unix(_) => WELCOME_WITHIN,
@@ -192,7 +188,7 @@ impl Link {
         }
     }
 
-    /// The servers that are reached over TLS, if this node is known to them.
+    /// The TLS transport, if this node has a certificate.
     pub(super) fn remote(&self) -> Option<Arc<Remote>> {
         match self {
             Link::Unix(_) => None,
@@ -201,7 +197,7 @@ impl Link {
         }
     }
 
-    /// The server that was reached last is of no use now: another one is asked first the next time.
+    /// Makes the next connection try another server first.
     pub(super) fn pass_over(&self) {
         match self {
             Link::Unix(_) => {}
@@ -215,7 +211,7 @@ impl Link {
         }
     }
 
-    /// Resolves when other credentials are to be shown than those of now. Never on a socket of this host.
+    /// Completes when the client certificate changes. Never completes for a local server.
     pub(super) async fn renewed(&self) {
         match self {
             Link::Unix(_) | Link::Host(_) => std::future::pending().await,
@@ -230,10 +226,9 @@ impl Link {
     }
 }
 
-/// Contents fetched from the server.
+/// Fetches configs and secrets from the server.
 #[derive(Debug, Clone)]
 pub struct ServerBlobs {
-    /// The way to the server.
     pub link: Link,
     pub node: NodeId,
 }

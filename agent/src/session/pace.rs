@@ -1,6 +1,6 @@
-//! The pace of one connection: when a batch may go, when one is sent again, when a silent server is left.
+//! A session's timers: when to send a status batch, when to resend it, and when to drop a silent server.
 //!
-//! Pure: `now` is an argument, in milliseconds since the connection began. Called by the session and by the simulator.
+//! Pure: `now` is an argument, in milliseconds since the connection began. Called by the session and the simulator.
 
 use proto::revision::Time;
 
@@ -8,7 +8,7 @@ use proto::revision::Time;
 const BATCH_EVERY_MS: u64 = 20;
 /// Time after which an unacknowledged batch is sent again, in milliseconds.
 const RESEND_AFTER_MS: u64 = 5_000;
-/// A server that does not even echo heartbeats for so long is left for another connection, in milliseconds.
+/// Reconnect if the server sends nothing, not even heartbeat replies, for this long.
 const SILENCE_MAX_MS: u64 = 6_000;
 
 /// When heartbeats and reports of one connection are due.
@@ -19,31 +19,30 @@ pub struct Pace {
     sent_at: Option<Time>,
 }
 
-/// What a heartbeat is the occasion for.
+/// What to do at a heartbeat tick.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Beat {
-    /// The server is silent: leave.
+    /// Disconnect: the server has been silent for too long.
     Leave,
-    /// The batch on its way is overdue: it is put back, to be sent again.
+    /// Requeue the batch in flight: its acknowledgement is overdue.
     PutBack,
-    /// Nothing else.
+    /// Just send the heartbeat.
     Go,
 }
 
 // === impl Pace ===
 
 impl Pace {
-    /// Of a connection that begins.
     pub fn new(now: Time) -> Pace {
         Pace { heard: now, batch_at: now, sent_at: None }
     }
 
-    /// The server said something.
+    /// Records that a message arrived from the server.
     pub fn heard(&mut self, now: Time) {
         self.heard = now;
     }
 
-    /// A heartbeat is due.
+    /// Checks the timeouts. Call at each heartbeat tick.
     pub fn beat(&mut self, now: Time) -> Beat {
         if now.since_ms(self.heard) > SILENCE_MAX_MS {
             return Beat::Leave;
@@ -55,18 +54,18 @@ impl Pace {
         Beat::Go
     }
 
-    /// When the next batch may go; `None` while one is on its way.
+    /// When the next batch may be sent; `None` while one is in flight.
     pub fn batch_at(&self) -> Option<Time> {
         self.sent_at.is_none().then_some(self.batch_at)
     }
 
-    /// A batch is sent.
+    /// Records that a batch was sent.
     pub fn sent(&mut self, now: Time) {
         self.batch_at = now.after_ms(BATCH_EVERY_MS);
         self.sent_at = Some(now);
     }
 
-    /// The batch on its way is in the log.
+    /// Records that the server committed the batch in flight.
     pub fn acknowledged(&mut self) {
         self.sent_at = None;
     }

@@ -1,4 +1,4 @@
-//! Begins actions: each in a task of its own that ends as an event.
+//! Executes the actions that `diff` returns. Each runs in its own Tokio task and reports back with an event.
 
 use futures_util::StreamExt;
 use proto::assignment::{Assignment, AssignmentSet};
@@ -17,14 +17,14 @@ use super::{Event, LIST_EVERY, WRITE_AFTER, Worker};
 use crate::engine::{Action, Step};
 use crate::runtime::{ContainerRuntime, Identity, LogQuery};
 
-/// Lines of a log kept when a container ended badly.
+/// Log lines included in the status of a failed container.
 const LAST_LINES: u64 = 10;
-/// Bytes kept of one of them.
+/// Characters kept per log line.
 const LAST_LINE_MAX: usize = 300;
-/// The engine dates a start when its own part of it is done, and a line when it reads it: the lines of a process that ends
-/// at once are dated before its start. A start in place takes longer than this, in milliseconds.
+/// Tolerance for matching log lines to one run. Docker records the start time late, so the lines of a short-lived
+/// process can predate it. A restart takes longer than this.
 const DATED_WITHIN_MS: u64 = 100;
-/// Time after which a log is not waited for any more.
+/// Timeout for reading a failed container's last log lines.
 const LAST_LOG_WITHIN: Duration = Duration::from_secs(2);
 
 impl Worker {
@@ -41,7 +41,7 @@ impl Worker {
             }
             Action::Dismiss { container, step } => self.dismiss(container, step),
             Action::Task { task, step } => {
-                // One that never got ready goes: what it said so far tells why.
+                // When stopping a task that is not ready, capture its log, which may explain why.
                 if let (Step::Stop { .. }, Some(memory)) = (&step, self.memory.task(task)) {
                     let status = memory.status.clone();
                     if status.phase == Phase::Running && !status.is_ready() {
@@ -71,9 +71,9 @@ impl Worker {
         let (runner, events) = (self.runner.clone(), self.events.clone());
         tracing::debug!(%task, ?step, "begins");
         let makes = matches!(step, Step::Fetch | Step::Prepare { .. } | Step::Start { .. });
-        // What is being made is waited for at the end; a stop ends without us.
+        // At shutdown the agent waits for creates and starts, but not for stops.
         let under_way = makes.then(|| self.making.token());
-        // Its last words are in its container: it stays until they are read, or given up.
+        // Removing a container deletes its log, so wait for any pending read of it.
         let log = if matches!(step, Step::Remove { .. }) { self.logs_read.remove(&task) } else { None };
         tokio::spawn(async move {
             if let Some(read_to_the_end) = log {
@@ -95,7 +95,7 @@ impl Worker {
         });
     }
 
-    /// Looks at one container; a look that is under way is repeated after it ended.
+    /// Inspects a container. If an inspect is already in flight, schedules another after it.
     pub(super) fn look(&mut self, task: TaskId, container: &str) {
         if !self.looking.insert(container.to_owned()) {
             self.look_again.insert(task);
@@ -110,7 +110,7 @@ impl Worker {
         });
     }
 
-    /// Lists everything, unless that is under way.
+    /// Lists all containers, unless a list is already in flight.
     pub(super) fn list_now(&mut self) {
         let Some(set) = self.set.clone().filter(|_| !self.listing) else {
             self.list_at = Instant::now() + Duration::from_millis(100);
@@ -128,14 +128,14 @@ impl Worker {
         });
     }
 
-    /// The last words of a container that ended badly.
+    /// Fetches the last log lines if `status` reports a failed exit.
     fn ask_for_log(&mut self, task: TaskId, status: &TaskStatus) {
         if status.phase == Phase::Exited && status.failures_in_a_row > 0 {
             self.read_log(task, status);
         }
     }
 
-    /// Once per incarnation.
+    /// Reads the container's last log lines in the background, once per incarnation.
     fn read_log(&mut self, task: TaskId, status: &TaskStatus) {
         let there = !status.container_id.is_empty();
         if !there || self.logs_asked.insert(task, status.incarnation) == Some(status.incarnation) {
@@ -157,7 +157,7 @@ impl Worker {
         });
     }
 
-    /// Files of tasks that left go; each change is looked at once.
+    /// Removes the files and bookkeeping of finished tasks whenever the set of live tasks changes.
     pub(super) fn drop_files(&mut self, set: &AssignmentSet) {
         if !self.observed.is_complete() {
             return;
@@ -171,7 +171,7 @@ impl Worker {
             .collect();
         if alive != self.kept_tasks {
             self.parts.files.retain(&alive);
-            // A list that began before a removal would bring the removed back.
+            // Keep these while a list is in flight: its stale result could resurrect a removed container.
             let listing = self.listing;
             self.settled.retain(|id, _| listing || alive.contains(id));
             self.logs_asked.retain(|id, _| alive.contains(id));
@@ -204,7 +204,7 @@ fn identity(set: &AssignmentSet) -> Identity {
     Identity { cluster: set.cluster, epoch: set.epoch, node: set.node }
 }
 
-/// Of one start only: the container's log goes on over restarts, and the next start may have begun by now.
+/// The last log lines of one run. A container's log spans restarts, and the next run may have begun.
 async fn last_lines(
     runtime: &dyn ContainerRuntime,
     container: &str,
@@ -217,7 +217,7 @@ async fn last_lines(
     let Ok(mut chunks) = runtime.logs(container, &query).await else { return Vec::new() };
     let mut bytes = Vec::new();
     while let Some(Ok(chunk)) = chunks.next().await {
-        // Engines know `since` to the second only.
+        // Docker applies `since` only to whole seconds.
         let early = chunk.at().zip(since).is_some_and(|(at, since)| at < since);
         let late = chunk.at().zip(until).is_some_and(|(at, until)| at > until);
         if early || late {

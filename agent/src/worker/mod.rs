@@ -1,16 +1,15 @@
-//! The agent's one loop: something happened, so learn, decide, act.
+//! The agent's reconcile loop.
 //!
 //! # Flow
-//! An event (a new set, a hint, a list, a step's end, a health sample, a deadline) changes what is known; then the pure
-//! engine is asked what to do until it has nothing more; each action runs in a task of its own and ends as an event.
+//! An event (new assignments, a Docker event, a list, a finished step, a probe result, a timer) updates the state.
+//! `diff` is then called until it returns no actions. Each action runs in its own task and ends with an event.
 //!
 //! # Guarantees
-//! One step at a time per task. Nothing is done before a whole list, nor after an unknown outcome before another look.
-//! A death that the engine hints at is taken out of discovery before anybody looks. Containers are left alone when the
-//! loop ends.
+//! One step at a time per task. Nothing happens before the first full container list, or after an unknown outcome until
+//! the state is reread. A `die` event removes the task from discovery at once. Containers outlive the loop.
 //!
 //! # Caveats
-//! Hints are only hints: everything is listed every 10 s and after each reconnect.
+//! Docker events can be lost, so all containers are listed every 10 s and after each reconnect.
 
 mod act;
 mod probes;
@@ -46,51 +45,48 @@ use crate::runtime::{ContainerRuntime, EngineInfo, Hint, Identity, RuntimeError}
 use crate::watchdog::Watchdog;
 use steps::{ContainerLook, StepRunner};
 
-/// Time between whole lists: hints may be lost.
+/// Interval of full container lists, which make up for lost Docker events.
 const LIST_EVERY: Duration = Duration::from_secs(10);
-/// Time to another list after one that failed or came too late for some task.
+/// Retry delay after a list that failed or was stale for some task.
 const LIST_AGAIN: Duration = Duration::from_secs(1);
-/// Time between looks at who is still connected to a task that waits for its clients: nobody says when the last one leaves.
+/// Polling interval for the open connections of a draining task; closing one raises no event.
 const CLIENTS_EVERY: Duration = Duration::from_millis(100);
-/// Time between a change of the memory and its writing.
+/// Debounce delay before changed task state is persisted.
 const WRITE_AFTER: Duration = Duration::from_millis(100);
 
-/// Time for creates and starts under way to end when the agent stops.
+/// How long shutdown waits for creates and starts in flight.
 const END_WITHIN: Duration = Duration::from_secs(15);
 
-/// What the worker tells the rest of the agent.
+/// The state that the worker publishes to the rest of the agent.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct View {
     /// This node's own endpoints, and its tasks that are stopped for good.
     pub own: OwnView,
     /// Container and `PROJECT/SERVICE.SLOT` of each task, for logs.
     pub containers: BTreeMap<TaskId, (String, String)>,
-    /// Conditions, without those of forwards and names.
+    /// Node conditions, except those of port forwarding and DNS.
     pub conditions: NodeConditions,
-    /// The engine, once it answered.
+    /// `None` until Docker has responded.
     pub engine: Option<EngineInfo>,
     /// Interface name of the node's bridge, once it is made.
     pub bridge: Option<String>,
 }
 
-/// What the worker needs.
 #[derive(Debug)]
 pub struct Parts {
     pub runtime: Arc<dyn ContainerRuntime>,
     pub files: Arc<Files>,
-    /// Where the memory is kept.
     pub ledger: Arc<Ledger>,
     pub reporter: Reporter,
     pub clock: Clock,
-    /// The set accepted last; durable before it is here.
+    /// The latest assignment set, already persisted.
     pub accepted: channel::Receiver<Option<Arc<AssignmentSet>>>,
-    /// What is told to the rest.
     pub view: channel::Sender<View>,
-    /// Who is connected through published ports.
+    /// Open connections through published ports, for draining.
     pub connections: Connections,
-    /// Beats with each turn.
+    /// Ticked on each loop iteration.
     pub pulse: Watchdog,
-    /// Ends the loop as `stop` does; what runs then is stopped by others, and starts again with the next loop.
+    /// Ends the loop like `stop`, but the caller then stops the containers, and the next run restarts them.
     pub halt: CancellationToken,
 }
 
@@ -109,7 +105,6 @@ pub(crate) enum Event {
     Written,
 }
 
-/// The loop's state.
 #[derive(Debug)]
 pub struct Worker {
     parts: Parts,
@@ -122,7 +117,7 @@ pub struct Worker {
     bridge: Option<String>,
     wanted: channel::Sender<Option<(Identity, NodeNetwork)>>,
     events: mpsc::UnboundedSender<Event>,
-    /// Counts looks and ends of steps, so that a look that began before a step's end is known to be stale.
+    /// A logical clock, used to discard inspect and list results that began before a step finished.
     tick: u64,
     settled: BTreeMap<TaskId, u64>,
     looking: BTreeSet<String>,
@@ -139,7 +134,7 @@ pub struct Worker {
     kept_tasks: BTreeSet<TaskId>,
 }
 
-/// Works until `stop`, then keeps what it remembers and leaves the containers running.
+/// Runs until `stop`, then persists the task state and leaves the containers running.
 pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
     let (events, mut inbox) = mpsc::unbounded_channel();
     let (wanted, wanted_seen) = channel::channel(None);
@@ -159,7 +154,7 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
             () = stop.cancelled() => break,
             () = halt.cancelled() => break,
         }
-        // What happened at once is judged at once.
+        // Apply all pending events before reconciling once.
         while let Ok(event) = inbox.try_recv() {
             worker.apply(event);
         }
@@ -222,7 +217,7 @@ impl Worker {
         self.parts.clock.now()
     }
 
-    /// Takes the set accepted last.
+    /// Switches to the latest assignment set and reconciles.
     fn accept(&mut self) {
         let Some(set) = self.parts.accepted.borrow().clone() else { return };
         let identity = Identity { cluster: set.cluster, epoch: set.epoch, node: set.node };
@@ -236,7 +231,6 @@ impl Worker {
         self.turn();
     }
 
-    /// Takes in one event.
     fn apply(&mut self, event: Event) {
         let (now, wall) = (self.now(), self.parts.clock.wall());
         match event {
@@ -290,11 +284,11 @@ impl Worker {
         self.observed.doubt();
     }
 
-    /// A death leaves discovery before anybody looks.
+    /// Handles a Docker event. `die` removes the task from discovery without waiting for an inspect.
     fn hinted(&mut self, hint: &Hint) {
         let ended = matches!(hint.action.as_str(), "die" | "destroy" | "kill" | "oom");
         if hint.action == "die" && self.memory.suspect(hint.task, &hint.container_id) {
-            // A look that began before the hint does not answer it.
+            // Treat inspects that began before this event as stale.
             self.mark_settled(hint.task);
             self.publish();
         }
@@ -328,7 +322,7 @@ impl Worker {
             self.list_now();
         } else {
             self.put(seen);
-            // One container that was looked at does not tell whether an unknown outcome left another one.
+            // After an unknown outcome only a full list will do: the step may have left a second container.
             if !self.memory.task(task).is_some_and(|t| t.unsure) {
                 self.memory.looked_at(task);
             }
@@ -340,7 +334,7 @@ impl Worker {
         let list = match list {
             Ok(list) => list,
             Err(error) => {
-                // An error never means that something is gone.
+                // A failed list does not mean that containers are gone, so keep the previous observations.
                 if matches!(error, RuntimeError::Unreachable { .. }) {
                     self.engine_lost(&error);
                 }
@@ -378,7 +372,7 @@ impl Worker {
         self.settled.insert(task, self.tick);
     }
 
-    /// Learns, decides and acts until there is nothing more to do now.
+    /// Reconciles until `diff` returns no more actions.
     fn turn(&mut self) {
         let Some(set) = self.set.clone() else { return };
         if Instant::now() >= self.list_at {
@@ -387,7 +381,7 @@ impl Worker {
         self.memory.fold(&set, &self.observed, self.now(), self.parts.clock.wall());
         self.look_at_clients(&set);
         loop {
-            // Names change before anything is stopped.
+            // Update service discovery before stopping anything.
             self.publish();
             let actions = crate::engine::diff(&set, &self.observed, &self.memory, self.now());
             if actions.is_empty() {
@@ -405,7 +399,7 @@ impl Worker {
         self.write_if_due();
     }
 
-    /// Tells the rest of the agent what changed.
+    /// Publishes the `View` if it changed.
     fn publish(&mut self) {
         let Some(set) = self.set.clone() else { return };
         let view = self.view(&set);
@@ -452,7 +446,7 @@ impl Worker {
         }
     }
 
-    /// When the loop must wake although nothing happens.
+    /// The loop's next timer deadline.
     fn wake_at(&self) -> Instant {
         let deadline = self.set.as_ref().and_then(|set| next_deadline(set, &self.observed, &self.memory, self.now()));
         let deadline = deadline.map(|at| self.parts.clock.instant(at));

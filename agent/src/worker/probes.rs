@@ -15,7 +15,7 @@ use crate::engine::{Memory, TaskMemory};
 use crate::prober::{self, Target};
 use crate::runtime::ContainerRuntime;
 
-/// The probers that run, by task, with the incarnation they ask.
+/// The running probers by task, each with the incarnation that it checks.
 #[derive(Debug)]
 pub struct Probes {
     runtime: Arc<dyn ContainerRuntime>,
@@ -28,7 +28,7 @@ impl Probes {
         Probes { runtime, events, running: BTreeMap::new() }
     }
 
-    /// Starts and ends probers so that they are those that are needed now.
+    /// Starts and aborts probers to match the tasks that need health checks now.
     pub fn follow(&mut self, set: &AssignmentSet, memory: &Memory, now: Time) {
         let mut wanted: BTreeMap<TaskId, (u32, Target)> = BTreeMap::new();
         for (id, assignment) in &set.tasks {

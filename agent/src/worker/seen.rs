@@ -1,4 +1,4 @@
-//! From what the runtime saw to the engine's words.
+//! Converts the runtime's containers and errors to the types of the decision engine.
 
 use crate::engine::observed::Exit;
 use crate::engine::{Container, ContainerState, Trouble};

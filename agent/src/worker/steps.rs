@@ -1,7 +1,6 @@
-//! Carries out one step at the engine and says how it ended and what was seen after it.
+//! Executes one step against Docker and returns its outcome and the container's resulting state.
 //!
-//! Never decides what to do. Called by the worker, each step in a task of its own: one stuck container holds up nobody
-//! but itself.
+//! Makes no decisions. Each step runs in its own Tokio task, so a stuck container blocks no other.
 
 use proto::assignment::{Assignment, NodeNetwork};
 use proto::label::volume_name;
@@ -24,18 +23,15 @@ const CREATES_AT_ONCE: usize = 8;
 /// Images pulled at once.
 const PULLS_AT_ONCE: usize = 3;
 
-/// What was seen of a container after a step.
+/// The result of inspecting a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ContainerLook {
-    /// It is like this.
     Container(Box<Container>),
-    /// It does not exist.
     Gone(String),
-    /// Nobody could look.
+    /// The container was not inspected, or the inspect failed.
     Unknown,
 }
 
-/// What steps need.
 #[derive(Debug, Clone)]
 pub struct StepRunner {
     runtime: Arc<dyn ContainerRuntime>,
@@ -45,13 +41,13 @@ pub struct StepRunner {
     pulls: Arc<Semaphore>,
 }
 
-/// What a step is done for.
+/// The task and node that a step acts on.
 #[derive(Debug, Clone)]
 pub struct StepContext {
     pub identity: Identity,
     pub network: NodeNetwork,
     pub assignment: Assignment,
-    /// Ends what can be given up without leaving anything unknown.
+    /// Aborts work that is safe to abandon, such as a pull.
     pub cancel: CancellationToken,
 }
 
@@ -68,13 +64,11 @@ impl From<RuntimeError> for StepError {
 }
 
 impl StepRunner {
-    /// One for this engine.
     pub fn new(runtime: Arc<dyn ContainerRuntime>, files: Arc<Files>, own: OwnImages) -> StepRunner {
         let creates = Arc::new(Semaphore::new(CREATES_AT_ONCE));
         StepRunner { runtime, files, own, creates, pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)) }
     }
 
-    /// Carries out a step.
     pub async fn perform(&self, step: &Step, context: &StepContext) -> (Outcome, ContainerLook) {
         let ended = match step {
             Step::Fetch => self.fetch(context).await,
@@ -97,7 +91,7 @@ impl StepRunner {
         }
     }
 
-    /// Brings a container without a task in the set nearer to its end.
+    /// Stops or removes a container outside a task's normal steps. Returns whether that succeeded.
     pub async fn dismiss(&self, step: &Step) -> (bool, ContainerLook) {
         let ended = match step {
             Step::Stop { container, grace_ms } => self.stop(container, *grace_ms).await,
@@ -185,7 +179,7 @@ impl StepRunner {
         let present = self.runtime.image(reference).await?.filter(fitting);
         match (present, policy) {
             (Some(image), PullPolicy::Missing | PullPolicy::Never) => return Ok(image),
-            // The release has settled which it is: the registry was asked then.
+            // The image was pinned for this release, and the registry was consulted then.
             (Some(image), PullPolicy::Always) if spec.has_fixed_image() => return Ok(image),
             (None, _) if !spec.image_id.is_empty() => {
                 let why = format!(
@@ -201,11 +195,11 @@ impl StepRunner {
             }
             (_, PullPolicy::Missing | PullPolicy::Always) => {}
         }
-        // Refused before anything is fetched for it.
+        // Check permissions first, to avoid a useless pull.
         self.runtime.admits(spec).await?;
         self.pull(reference, platform, context).await?;
         if !spec.image_digest.is_empty() {
-            // For people only: the container is made from the digest.
+            // The tag is cosmetic; the digest decides which image runs.
             let _ = self.runtime.name_image(reference, &spec.image).await;
         }
         let gone =
@@ -213,7 +207,7 @@ impl StepRunner {
         self.runtime.image(reference).await?.ok_or_else(gone)
     }
 
-    /// Images whose files it mounts: the engine takes only those that are there.
+    /// Pulls missing images for `type: image` mounts, which Docker does not pull itself.
     async fn mounted_images(&self, context: &StepContext) -> Result<(), StepError> {
         for mount in &context.assignment.container.mounts {
             let MountSource::Image { reference, .. } = &mount.source else { continue };
@@ -291,12 +285,12 @@ impl StepRunner {
 
     async fn read_image(&self, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
         let reference = crate::runtime::translate::image_reference(&context.assignment.container);
-        // An image removed under its container has no check to offer any more.
+        // If the image has been removed, assume that it has no health check.
         let image = self.runtime.image(&reference).await?.unwrap_or_default();
         Ok((Outcome::ImageRead(image_check(image)), ContainerLook::Unknown))
     }
 
-    /// The step was done; without a look at what came of it the outcome is unknown.
+    /// Inspects the container after a successful step. If that fails, the outcome counts as unknown.
     async fn certain(&self, container: &str) -> Result<(Outcome, ContainerLook), StepError> {
         match self.runtime.inspect(container).await {
             Ok(seen) => Ok((Outcome::Done, ContainerLook::Container(Box::new(seen.into())))),
@@ -316,7 +310,6 @@ impl StepRunner {
         }
     }
 
-    /// One container as it is.
     pub async fn look(&self, container: &str) -> ContainerLook {
         match self.runtime.inspect(container).await {
             Ok(seen) => ContainerLook::Container(Box::new(seen.into())),
@@ -330,8 +323,8 @@ fn image_check(image: ImageInfo) -> ImageCheck {
     image.health.map_or(ImageCheck::Absent, ImageCheck::Present)
 }
 
-/// The volumes without a name that a container gets: for each path that its image declares or its manifest writes alone. One
-/// that the slot had before is handed over.
+/// Names an anonymous volume for each `VOLUME` of the image and each bare path in the manifest. Reuses the slot's
+/// `known` volumes.
 fn slot_volumes(context: &StepContext, image: &ImageInfo, known: &VolumesByPath) -> VolumesByPath {
     let (assignment, spec) = (&context.assignment, &context.assignment.container);
     let written = spec.mounts.iter().filter(|m| m.source == MountSource::Anonymous).map(|m| &m.target);
@@ -346,11 +339,11 @@ fn slot_volumes(context: &StepContext, image: &ImageInfo, known: &VolumesByPath)
         .collect()
 }
 
-/// Whatever of the host is to be mounted is there: an engine would make a directory where a file was meant.
+/// Checks that bind mount sources exist; Docker would otherwise create a directory where a file was meant.
 async fn paths(context: &StepContext) -> Result<(), StepError> {
     for mount in &context.assignment.container.mounts {
         let Some(path) = mount.needed_on_host() else { continue };
-        // Whatever else is wrong with it, the engine says.
+        // Errors other than a missing path are left for Docker to report.
         if let Err(error) = tokio::fs::metadata(path).await
             && error.kind() == std::io::ErrorKind::NotFound
         {

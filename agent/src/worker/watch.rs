@@ -1,7 +1,6 @@
-//! Keeps in touch with the engine: finds it, makes the node's network, listens for hints, and starts over when it goes.
-//! The network is looked at again and again: `docker system prune` removes it from a node where nothing runs.
+//! Maintains the connection to Docker: ensures the node's network, passes events to the worker, and reconnects forever.
 //!
-//! Never acts on a hint: the worker looks for itself. Never gives up.
+//! The network is rechecked periodically, because `docker system prune` removes it from an idle node.
 
 use futures_util::StreamExt;
 use proto::assignment::NodeNetwork;
@@ -15,7 +14,7 @@ use crate::runtime::{ContainerRuntime, Identity, RuntimeError};
 
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// Time between two looks at the node's network.
+/// Interval between checks that the node's network still exists.
 const NETWORK_EVERY: Duration = Duration::from_secs(10);
 
 /// Runs until `stop`; begins over whenever the identity or the network changes.
@@ -88,7 +87,7 @@ async fn keep_network(runtime: &dyn ContainerRuntime, identity: &Identity, netwo
     loop {
         tokio::time::sleep(NETWORK_EVERY).await;
         match runtime.ensure_network(identity, network).await {
-            // An engine that is slow to answer is no reason to start over.
+            // A timeout alone is no reason to reconnect.
             Ok(_) | Err(RuntimeError::Deadline { .. }) => {}
             Err(error) => return error,
         }

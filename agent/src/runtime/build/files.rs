@@ -1,7 +1,7 @@
-//! Files of this machine as BuildKit asks for them: a tree's entries in order, and the content of those it wants.
+//! Lists and reads a build context for BuildKit's file sync protocol.
 //!
-//! Owned by root, without device files and sockets; modes, times, symbolic and hard links stay as they are. Blocking: runs
-//! on a thread for blocking work. Called by `session`.
+//! Entries are reported as owned by root; devices and sockets are skipped; modes, times and links are preserved. Does
+//! blocking I/O. Called by `session`.
 
 use super::ignore::Ignore;
 use bollard_buildkit_proto::fsutil::types::Stat;
@@ -11,37 +11,34 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-/// Kinds of files, as BuildKit writes them into a mode.
+/// Bits of Go's `os.FileMode`, which BuildKit uses.
 const DIRECTORY: u32 = 1 << 31;
 const SYMLINK: u32 = 1 << 27;
 const SETUID: u32 = 1 << 23;
 const SETGID: u32 = 1 << 22;
 const STICKY: u32 = 1 << 20;
 
-/// A directory, texts that are on no disk, or both.
+/// Files to send: a directory on disk, in-memory files, or both.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tree {
     pub root: Option<PathBuf>,
-    /// Texts by their paths within it. They are sent whatever is ignored.
+    /// In-memory files by relative path. Ignore patterns do not apply to them.
     pub texts: BTreeMap<String, Vec<u8>>,
 }
 
 /// Which part of a tree is wanted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileSelection {
-    /// Patterns of what stays at home.
     pub ignore: Ignore,
     /// Only what is at or below these paths; empty: all.
     pub paths: Vec<String>,
 }
 
-/// Why a tree cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
-    /// Part of it cannot be read.
     #[error("{path} cannot be read: {cause}; exclude it in .dockerignore if it is not needed")]
     Read { path: PathBuf, cause: io::Error },
-    /// Nobody listens any more.
+    /// BuildKit closed the stream.
     #[error("the engine gave up")]
     Gone,
 }
@@ -50,9 +47,9 @@ pub enum FilesError {
 struct Walk<'a> {
     tree: &'a Tree,
     wanted: &'a FileSelection,
-    /// Directories that are told only if something in them is.
+    /// Directories whose entry is sent only once an entry inside them is.
     pending: Vec<Stat>,
-    /// The first path of each file that has several.
+    /// The first path seen for each hard-linked file, by device and inode.
     linked: BTreeMap<(u64, u64), String>,
     send: &'a mut dyn FnMut(Stat) -> Result<(), FilesError>,
 }
@@ -60,7 +57,7 @@ struct Walk<'a> {
 // === impl Tree ===
 
 impl Tree {
-    /// Hands on every wanted entry: parents before what is in them, names in order.
+    /// Calls `send` for each selected entry, sorted by name, parents before children.
     pub fn walk(
         &self,
         wanted: &FileSelection,
@@ -102,7 +99,7 @@ impl Tree {
         FilesError::Read { path: self.on_disk(path), cause }
     }
 
-    /// Whether a link on the way to one of these paths may lead to another part of the tree: then all of it is sent.
+    /// Whether any of `paths` goes through a symlink. It could point anywhere, so the whole tree is then sent.
     fn leads_elsewhere(&self, paths: &[String]) -> bool {
         let Some(root) = &self.root else { return false };
         paths.iter().any(|path| {
@@ -114,7 +111,7 @@ impl Tree {
         })
     }
 
-    /// The names in a directory, on disk or not.
+    /// The names in a directory, including in-memory files.
     fn names(&self, inside: &str) -> Result<BTreeSet<String>, FilesError> {
         let below = if inside.is_empty() { String::new() } else { format!("{inside}/") };
         let of_texts = self.texts.keys().filter_map(|path| path.strip_prefix(&below)?.split('/').next());
@@ -134,10 +131,8 @@ impl Tree {
     }
 }
 
-// === impl Wanted ===
-
 impl FileSelection {
-    /// Is it at or below one of the paths, or above one?
+    /// Returns (`path` is selected, `path` is selected or is an ancestor of a selected path).
     fn reaches(&self, path: &str) -> (bool, bool) {
         let below =
             |path: &str, of: &str| path.strip_prefix(of).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -165,7 +160,7 @@ impl Walk<'_> {
         let has_texts = self.tree.texts.keys().any(|text| text.strip_prefix(&path).is_some_and(|r| r.starts_with('/')));
         let (is_wanted, leads_to_wanted) = self.wanted.reaches(&path);
         let is_ignored = self.wanted.ignore.ignores(&path);
-        // What is ignored is not even looked at: it may be unreadable for a reason.
+        // Do not even stat ignored entries: they may be unreadable on purpose.
         let is_of_no_use = !leads_to_wanted || is_ignored && !self.wanted.ignore.takes_back();
         if is_of_no_use && !has_texts {
             return Ok(());
@@ -209,7 +204,7 @@ impl Walk<'_> {
         self.tell(Stat { size: i64::try_from(metadata.len()).unwrap_or(i64::MAX), ..stat })
     }
 
-    /// Goes through a directory that is told only if something in it is.
+    /// Walks a directory, deferring its own entry until an entry inside it is sent.
     fn below(&mut self, directory: Stat) -> Result<(), FilesError> {
         let (path, above) = (directory.path.clone(), self.pending.len());
         self.pending.push(directory);

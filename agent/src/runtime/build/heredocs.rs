@@ -1,29 +1,29 @@
-//! Heredocs for engines whose BuildKit does not know them yet: the same recipe without, as BuildKit itself carries them out.
+//! Rewrites a Dockerfile's heredocs into equivalent plain instructions, for Docker Engine 20.10.
 //!
-//! Docker Engine 20.10, as some distributions have it, came before them. A heredoc of `RUN` is text for its shell; one of `COPY` or
-//! `ADD` is a file. Lines keep their numbers. What cannot be said without a heredoc is an error, never left out. Pure.
+//! Some distributions still ship that version. A `RUN` heredoc becomes a shell script, a `COPY` or `ADD` heredoc a
+//! file. Line numbers are preserved. A heredoc that cannot be rewritten is an error. Pure.
 
 use std::collections::BTreeMap;
 
-/// Directory of the context that holds the files.
+/// Directory in the build context for the files generated from heredocs.
 const FILES: &str = ".wherry.heredocs";
 
-/// A recipe without heredocs.
+/// A Dockerfile with its heredocs rewritten.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PlainRecipe {
     pub text: String,
-    /// Files that it expects in its context: path and content.
+    /// Generated files to add to the build context, as (path, content).
     pub files: Vec<(String, String)>,
 }
 
-/// Something that only a heredoc can say.
+/// A heredoc that cannot be rewritten.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the heredoc on line {line} of the Dockerfile, which has a variable in it, copies from another stage, or stands beside a copy \
      of the whole context,"
 )]
 pub struct NeedsHeredoc {
-    /// From 1.
+    /// 1-based.
     pub line: usize,
 }
 
@@ -37,7 +37,7 @@ struct Heredoc {
     content: String,
 }
 
-/// What the recipe has said so far.
+/// Parser state while a Dockerfile is rewritten.
 struct Recipe {
     escape: char,
     shell: Vec<String>,
@@ -46,7 +46,7 @@ struct Recipe {
     written: PlainRecipe,
 }
 
-/// Writes a recipe without heredocs.
+/// Rewrites the Dockerfile `text` so that it uses no heredocs.
 pub fn without(text: &str) -> Result<PlainRecipe, NeedsHeredoc> {
     let lines: Vec<&str> = text.lines().collect();
     let mut recipe = Recipe {
@@ -78,20 +78,20 @@ pub fn without(text: &str) -> Result<PlainRecipe, NeedsHeredoc> {
         at = end;
     }
     match first_file {
-        // The files would be in the image, too.
+        // Copying the whole context would put the generated files into the image.
         Some(line) if copies_all => Err(NeedsHeredoc { line }),
         _ => Ok(recipe.written),
     }
 }
 
-/// Whether the files of heredocs would be among what an instruction copies.
+/// Whether a `COPY` or `ADD` could also pick up the files generated from heredocs.
 fn copies_whole_context(instruction: &str) -> bool {
     let words = words(instruction);
     let is_copy = words.first().is_some_and(|w| ["COPY", "ADD"].iter().any(|i| w.eq_ignore_ascii_case(i)));
     if !is_copy || words.iter().any(|word| word.starts_with("--from")) {
         return false;
     }
-    // Both forms, with and without brackets. The last is the target.
+    // Handles both the plain and the JSON array form. The last path is the destination.
     let paths = words[1..].iter().filter(|word| !word.starts_with("--") && !word.starts_with("<<"));
     let plain = paths.flat_map(|word| word.split(['[', ']', ',', '"', '\''])).filter(|path| !path.is_empty());
     let sources: Vec<&str> = plain.collect();
@@ -112,7 +112,7 @@ fn directive<'a>(lines: &[&'a str], name: &str) -> Option<&'a str> {
     pairs.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim()).next()
 }
 
-/// The instruction that begins on a line, its continued lines joined, and the line after it.
+/// The instruction starting at line `from`, with continuations joined, and the index of the next line.
 fn instruction(lines: &[&str], from: usize, escape: char) -> (String, usize) {
     let mut whole = String::new();
     for (index, line) in lines.iter().enumerate().skip(from) {
@@ -131,7 +131,7 @@ fn instruction(lines: &[&str], from: usize, escape: char) -> (String, usize) {
     (whole, lines.len())
 }
 
-/// The words of a line, quotes and all.
+/// Splits a line at unquoted whitespace, keeping the quotes.
 fn words(line: &str) -> Vec<&str> {
     let (mut words, mut begun, mut quote) = (Vec::new(), None, None);
     let mut is_escaped = false;
@@ -173,7 +173,7 @@ fn heredoc(word: &str) -> Option<Heredoc> {
     })
 }
 
-/// Reads the contents that follow an instruction. `None` when one has no end: the engine says so.
+/// Reads the heredoc bodies after an instruction. `None` if one is unterminated; Docker then reports the error.
 fn bodies(lines: &[&str], at: &mut usize, mut heredocs: Vec<Heredoc>) -> Option<Vec<Heredoc>> {
     let mut next = *at;
     for heredoc in &mut heredocs {
@@ -232,7 +232,7 @@ impl Recipe {
         let Some(interpreter) = only.content.strip_prefix("#!") else {
             return Some(self.exec(&flags, &only.content));
         };
-        // As the kernel begins a script: the interpreter, one argument at most, the script.
+        // Split the shebang line as the kernel does: the interpreter and at most one argument.
         let (program, argument) = interpreter
             .lines()
             .next()?
@@ -245,7 +245,7 @@ impl Recipe {
         Some(format!("RUN {flags}--mount=type=bind,source={source},target={target} {argv}"))
     }
 
-    /// Heredocs within a command are the shell's own.
+    /// Passes heredocs inside a larger `RUN` command on to the shell, which handles them itself.
     fn shell_run(&self, flags: &str, command: &str, heredocs: &[Heredoc]) -> Option<String> {
         let script = heredocs.iter().fold(command.to_owned(), |script, h| format!("{script}\n{}{}", h.content, h.name));
         Some(self.exec(flags, &script))
@@ -270,7 +270,7 @@ impl Recipe {
         Some(line)
     }
 
-    /// Puts a heredoc into the context and says where.
+    /// Adds the heredoc as a file to the build context and returns its path.
     fn file(&mut self, heredoc: &Heredoc) -> String {
         let path = format!("{FILES}/{}/{}", self.written.files.len(), heredoc.name);
         self.written.files.push((path.clone(), heredoc.content.clone()));

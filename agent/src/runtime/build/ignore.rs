@@ -1,10 +1,9 @@
-//! `.dockerignore`: which parts of a build context stay at home.
+//! `.dockerignore` parsing and matching. Pure.
 //!
-//! Rules as Docker documents them: one pattern a line relative to the context's root; `#` comments; `*`, `?`, `[a-z]`
-//! within a name, `**` across directories; `!` takes back; the last pattern that fits decides; what fits a directory
-//! fits all that is in it. Pure.
+//! Follows Docker's documented rules: one pattern per line, relative to the context root; `#` comments; `*`, `?` and
+//! `[a-z]` within a name, `**` across directories; `!` re-includes; the last match wins; a match on a directory covers
+//! its contents.
 
-/// The patterns of one ignore file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ignore {
     patterns: Vec<Pattern>,
@@ -34,11 +33,11 @@ enum Part {
     },
 }
 
-/// A line that means nothing.
+/// An invalid pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {cause}")]
 pub struct PatternError {
-    /// From 1.
+    /// 1-based.
     pub line: usize,
     pub cause: &'static str,
 }
@@ -71,7 +70,7 @@ impl Ignore {
         Ok(Ignore { patterns })
     }
 
-    /// Whether a path (relative, `/` between names) stays at home.
+    /// Whether a relative, `/`-separated path is excluded from the build context.
     pub fn ignores(&self, path: &str) -> bool {
         let fits = |pattern: &&Pattern| {
             let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
@@ -80,13 +79,13 @@ impl Ignore {
         self.patterns.iter().rev().find(fits).is_some_and(|pattern| !pattern.takes_back)
     }
 
-    /// Whether something below an ignored directory may still be wanted.
+    /// Whether there is a `!` pattern, which could re-include files under an ignored directory.
     pub fn takes_back(&self) -> bool {
         self.patterns.iter().any(|pattern| pattern.takes_back)
     }
 }
 
-/// Without slashes at the ends, doubled ones, `.` and `..`.
+/// Normalizes a pattern: drops leading, trailing and repeated slashes, and resolves `.` and `..`.
 fn cleaned(pattern: &str) -> String {
     let mut names: Vec<&str> = Vec::new();
     for name in pattern.split('/') {
@@ -160,7 +159,7 @@ fn matches(parts: &[Part], text: &str) -> bool {
     }
 }
 
-/// Every place where a text can be cut.
+/// All char boundaries of `text`, including its end.
 fn cuts(text: &str) -> impl Iterator<Item = usize> + '_ {
     text.char_indices().map(|(at, _)| at).chain([text.len()])
 }

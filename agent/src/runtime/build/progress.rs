@@ -1,10 +1,10 @@
-//! What BuildKit tells of a build, as lines for people; and what was last heard of the step that failed. Pure.
+//! Turns BuildKit's status stream into progress lines, and keeps the last output of a failed step. Pure.
 
 use super::BuildLine;
 use bollard_buildkit_proto::moby::buildkit::v1::{StatusResponse, Vertex, VertexLog};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Lines of output told when a build fails.
+/// Lines of output shown when a build fails.
 const TAIL_LINES: usize = 12;
 
 /// All steps of one build, by their digests.
@@ -23,7 +23,7 @@ struct Step {
 }
 
 impl Progress {
-    /// Takes in what came and hands on what is new.
+    /// Processes a status update and calls `say` for each new progress line.
     pub fn take(&mut self, news: StatusResponse, say: &mut dyn FnMut(BuildLine)) {
         for vertex in news.vertexes {
             self.vertex(vertex, say);
@@ -55,7 +55,7 @@ impl Progress {
             step.is_told = true;
             say(BuildLine::Step { place, instruction, is_cached: vertex.cached });
         }
-        // Others are cancelled when one fails.
+        // When one step fails, BuildKit cancels the others; those are not the cause.
         if !vertex.error.is_empty() && !vertex.error.contains("context canceled") {
             self.failed.get_or_insert(vertex.digest);
         }
@@ -79,18 +79,18 @@ impl Progress {
     }
 }
 
-/// `[build 2/5] RUN make` is step `build 2/5`, `RUN make`. What BuildKit does for itself is none: `[internal] load ...`.
+/// Splits `[build 2/5] RUN make` into `build 2/5` and `RUN make`. `None` for steps like `[internal] load ...`.
 fn place(name: &str) -> Option<(String, String)> {
     let (place, instruction) = name.strip_prefix('[')?.split_once("] ")?;
     let (stage, count) = place.rsplit_once(' ').unwrap_or(("", place.trim()));
     let (number, total) = count.split_once('/')?;
     number.parse::<u32>().ok().zip(total.parse::<u32>().ok())?;
-    // A stage without a name has a number in its place.
+    // BuildKit calls unnamed stages `stage-N`; omit that.
     let stage = if stage.starts_with("stage-") { "" } else { stage.trim() };
     Some((format!("{stage} {count}").trim().to_owned(), instruction.to_owned()))
 }
 
-/// Steps paint what they write, also where nobody sees it.
+/// Strips ANSI escape sequences, which steps emit even without a terminal.
 fn without_colours(line: &str) -> String {
     let mut plain = String::new();
     let mut rest = line;

@@ -1,7 +1,6 @@
-//! What BuildKit asks the one who builds for: files, secrets, SSH agents.
+//! The gRPC services that BuildKit calls during a build: files, secrets and SSH agents.
 //!
-//! Never gives more than the build names. Served over a connection that we open and the engine speaks first on. Called by
-//! `solve`.
+//! Exposes only what the build spec names. We open the connection, but are the server on it. Called by `solve`.
 
 use super::files::{FileSelection, FilesError, Tree};
 use super::ignore::Ignore;
@@ -29,7 +28,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Bytes of a file per message.
 const PART: usize = 64 << 10;
-/// Messages waiting for the engine.
+/// Capacity of the channel of packets to BuildKit.
 const WAITING: usize = 64;
 
 type Packets = ReceiverStream<Result<Packet, Status>>;
@@ -38,7 +37,7 @@ type Packets = ReceiverStream<Result<Packet, Status>>;
 #[derive(Debug)]
 pub struct Files(pub BTreeMap<String, Arc<Tree>>);
 
-/// Its secrets, by id.
+/// The build's secrets, by id.
 #[derive(Debug)]
 pub struct SecretStore(pub BTreeMap<String, BuildSecret>);
 
@@ -74,8 +73,7 @@ impl FileSync for Files {
     }
 }
 
-/// Reads what the engine asks for while the tree is still being told: it waits for nobody, and so neither side can wait for
-/// the other.
+/// Queues BuildKit's file requests without bound while the listing is still being sent, to avoid a deadlock.
 async fn listen(
     mut incoming: Streaming<Packet>,
     ask: mpsc::UnboundedSender<u32>,
@@ -83,7 +81,7 @@ async fn listen(
 ) {
     while let Some(Ok(packet)) = incoming.next().await {
         match packet.r#type() {
-            // Whoever sends has ended only with an error, which is told.
+            // This fails only if `send` has exited with an error, which it reports itself.
             PacketType::PacketReq => drop(ask.send(packet.id)),
             PacketType::PacketFin => {
                 let _ = sender.send(Ok(Packet { r#type: PacketType::PacketFin.into(), ..Packet::default() })).await;
@@ -95,7 +93,7 @@ async fn listen(
     }
 }
 
-/// Tells all entries, then sends the contents that are asked for, until nobody asks any more.
+/// Sends the file listing, then the content of each requested file, until the request channel closes.
 fn send(
     tree: &Tree,
     wanted: &FileSelection,
@@ -130,7 +128,7 @@ fn wanted(options: &MetadataMap) -> Result<FileSelection, Status> {
     let ignore = ignore.map_err(|e| Status::invalid_argument(format!(".dockerignore: {}", e.cause)))?;
     let mut paths = values(options, "followpaths");
     paths.extend(values(options, "include-patterns"));
-    // Up to the first pattern: rather too much is sent than too little.
+    // Cut each path at its first wildcard: sending too much is safe, too little is not.
     let plain = paths.iter().map(|path| {
         let parts = path.split('/').filter(|part| !part.is_empty() && *part != ".");
         parts.take_while(|part| !part.contains(['*', '?', '[', '\\']) && *part != "..").collect::<Vec<_>>().join("/")
@@ -140,7 +138,7 @@ fn wanted(options: &MetadataMap) -> Result<FileSelection, Status> {
     Ok(FileSelection { ignore, paths: if is_all { Vec::new() } else { paths } })
 }
 
-/// The values of a key; those that are no ASCII come encoded as in a URL's query.
+/// The values of a gRPC metadata key. BuildKit URL-encodes non-ASCII values.
 fn values(options: &MetadataMap, key: &str) -> Vec<String> {
     let is_encoded = options.get(format!("{key}-encoded")).is_some_and(|v| v == "1");
     let texts = options.get_all(key).iter().filter_map(|value| value.to_str().ok());

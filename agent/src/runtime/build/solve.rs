@@ -1,6 +1,6 @@
-//! A build as BuildKit's `Solve`: the request, the session beside it, and what it says meanwhile.
+//! Runs a build through BuildKit's `Solve` call, with its callback session and status stream.
 //!
-//! Never decides what is built. Called by `build_image`.
+//! Called by `build_image`.
 
 use super::files::Tree;
 use super::progress::Progress;
@@ -27,7 +27,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 
 const CONTEXT: &str = "context";
 const DOCKERFILE: &str = "dockerfile";
-/// What a session offers, as BuildKit asks for it.
+/// The gRPC methods that our session advertises to BuildKit.
 const METHODS: [&str; 4] = [
     "/moby.filesync.v1.FileSync/DiffCopy",
     "/moby.buildkit.secrets.v1.Secrets/GetSecret",
@@ -36,10 +36,10 @@ const METHODS: [&str; 4] = [
 ];
 /// Largest message read from BuildKit, in bytes: its own limit.
 const MESSAGE_MAX: usize = 16 << 20;
-/// Time for the last words of a build that has ended.
+/// How long to wait for remaining status updates after the build has ended.
 const LAST_WORDS: Duration = Duration::from_secs(3);
 
-/// Builds, and returns once the image has its names. `texts`: files that are in the context and on no disk.
+/// Runs the build and returns once the image is tagged. `texts`: in-memory files to add to the context.
 pub(super) async fn solve(
     runtime: &DockerRuntime,
     spec: &BuildSpec,
@@ -69,7 +69,7 @@ pub(super) async fn solve(
 
 type BuildStatus = bollard_buildkit_proto::moby::buildkit::v1::StatusResponse;
 
-/// Asks for the build and hands on what is said of it, until both have ended.
+/// Calls `Solve` and passes status updates to `take` until both the call and the status stream have ended.
 async fn follow(
     runtime: &DockerRuntime,
     control: ControlClient<Channel>,
@@ -89,7 +89,7 @@ async fn follow(
             () = tokio::time::sleep(silence) => return Err(super::super::docker::silent(silence).into()),
         }
     };
-    // The engine ends the news once it has told all.
+    // Drain the status stream; BuildKit closes it after the last update.
     let rest = async {
         while let Some(Ok(said)) = news.next().await {
             take(said);
@@ -114,7 +114,7 @@ fn without_buildkit(runtime: &DockerRuntime) -> impl Fn(RuntimeError) -> BuildEr
     }
 }
 
-/// The connection on which BuildKit asks us. One key for each context: what was sent for an earlier build is not sent again.
+/// Opens the connection for BuildKit's callbacks. The shared key is per context, so unchanged files are not resent.
 async fn open_session(runtime: &DockerRuntime, spec: &BuildSpec, id: &str) -> Result<UnixStream, BuildError> {
     let shared = proto::digest::short_hash(&format!("{:?}", spec.context));
     let mut headers = vec![
@@ -127,7 +127,7 @@ async fn open_session(runtime: &DockerRuntime, spec: &BuildSpec, id: &str) -> Re
 }
 
 async fn serve(stream: UnixStream, files: Files, spec: BuildSpec, ended: CancellationToken) {
-    // BuildKit ends a session that does not say that it is well.
+    // BuildKit closes a session that does not answer gRPC health checks.
     let (_, health) = tonic_health::server::health_reporter();
     let served = Server::builder()
         .add_service(health)
@@ -146,7 +146,7 @@ async fn serve(stream: UnixStream, files: Files, spec: BuildSpec, ended: Cancell
 async fn control(runtime: &DockerRuntime) -> Result<ControlClient<Channel>, BuildError> {
     let stream = runtime.upgraded("/grpc", &[]).await.map_err(without_buildkit(runtime))?;
     let mut stream = Some(TokioIo::new(stream));
-    // The URI is not used: the connection is there. There is no second one: a build does not outlive it.
+    // The URI is ignored, as the stream is already open. No reconnect: a build dies with its connection.
     let connect = tower::service_fn(move |_: tonic::codegen::http::Uri| {
         std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the engine closed the connection")))
     });
@@ -176,12 +176,12 @@ fn trees(spec: &BuildSpec, recipe: Option<Recipe>, texts: Vec<(String, String)>)
     Files(trees)
 }
 
-/// The name of a further context's files, apart from the two that every build has.
+/// Prefixes an additional context's name, so that it cannot clash with `context` or `dockerfile`.
 fn local(name: &str) -> String {
     format!("context-{name}")
 }
 
-/// The request for a build. `recipe`: `None` when it is part of what the engine fetches.
+/// Builds the `Solve` request. `recipe` is `None` if the Dockerfile is part of a remote context.
 fn request(spec: &BuildSpec, recipe: Option<&Recipe>, session: &str) -> SolveRequest {
     let mut entitlements: Vec<String> = spec.entitlements.iter().cloned().collect();
     if spec.network == BuildNetwork::Host && !spec.entitlements.contains("network.host") {
@@ -197,7 +197,7 @@ fn request(spec: &BuildSpec, recipe: Option<&Recipe>, session: &str) -> SolveReq
         session: session.to_owned(),
         frontend: "dockerfile.v0".to_owned(),
         frontend_attrs: attributes(spec, recipe).into_iter().collect(),
-        // By the fields that every version reads: the newer ones of 2023 say the same.
+        // Every BuildKit version reads the deprecated fields; their 2023 replacements are equivalent.
         exporter_deprecated: "moby".to_owned(),
         exporter_attrs_deprecated: HashMap::from([("name".to_owned(), spec.tags.join(","))]),
         cache: Some(CacheOptions {
@@ -210,7 +210,7 @@ fn request(spec: &BuildSpec, recipe: Option<&Recipe>, session: &str) -> SolveReq
     }
 }
 
-/// What the Dockerfile's frontend is told.
+/// The options for BuildKit's Dockerfile frontend.
 fn attributes(spec: &BuildSpec, recipe: Option<&Recipe>) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     let mut set = |key: &str, value: String| drop(all.insert(key.to_owned(), value));
@@ -260,8 +260,7 @@ fn attributes(spec: &BuildSpec, recipe: Option<&Recipe>) -> BTreeMap<String, Str
     all
 }
 
-/// BuildKit's words without those that only say who passed them on. `frontend`: the image that the recipe names as its
-/// frontend, when no step has begun.
+/// Strips wrapper prefixes from a BuildKit error. `frontend`: the `# syntax=` image, if no step had started.
 fn cause(words: &str, frontend: Option<&str>) -> String {
     let mut words = words;
     let passed_on = [

@@ -1,4 +1,4 @@
-//! The ways into the engine's BuildKit: connections over its socket that become HTTP/2. Called by `runtime::build` only.
+//! Opens connections to BuildKit by upgrading Docker API requests to HTTP/2. Called by `runtime::build` only.
 
 use super::super::RuntimeError;
 use super::DockerRuntime;
@@ -7,14 +7,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
 const BUILD: &str = "build an image";
-/// Longest head of an answer read, in bytes.
+/// Maximum size of the response headers, in bytes.
 const HEAD_MAX: usize = 16 << 10;
 
 impl DockerRuntime {
-    /// A connection on which `path` was asked for and granted. `headers`: further lines of the request.
+    /// Sends an h2c upgrade request for `path`, with extra `headers`, and returns the upgraded connection.
     ///
     /// # Errors
-    /// `NotFound` when the engine has no such way: it has no BuildKit.
+    /// `NotFound` if Docker lacks this endpoint, which means that it has no BuildKit.
     pub(in super::super) async fn upgraded(
         &self,
         path: &str,
@@ -25,13 +25,13 @@ impl DockerRuntime {
         tokio::time::timeout(limit, upgrade(self.socket_path(), self.endpoint(), path, headers)).await.map_err(late)?
     }
 
-    /// Silence within a build after which it is given up.
+    /// How long a build may go without output before it is aborted.
     pub(in super::super) fn build_silence(&self) -> Duration {
         self.deadlines().build_silence
     }
 }
 
-/// Nothing was said of a build for too long.
+/// The error for a build that produced no output for too long.
 pub(in super::super) fn silent(after: Duration) -> RuntimeError {
     super::deadline(BUILD, after)
 }
@@ -51,7 +51,7 @@ async fn upgrade(
     request.push_str("Content-Length: 0\r\n\r\n");
     stream.write_all(request.as_bytes()).await.map_err(lost)?;
     let mut head = Vec::new();
-    // Byte by byte: what follows the head belongs to whoever gets the stream.
+    // Read byte by byte, so that no HTTP/2 data after the headers is consumed.
     while !head.ends_with(b"\r\n\r\n") && head.len() < HEAD_MAX {
         head.push(stream.read_u8().await.map_err(lost)?);
     }

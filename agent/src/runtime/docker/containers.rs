@@ -1,4 +1,4 @@
-//! Making, starting, stopping, removing and looking at containers.
+//! Creates, starts, stops, removes, lists and inspects containers.
 
 use super::super::translate::seen::{self, Inspected, LabelError, Listed};
 use super::super::translate::{self, Facts};
@@ -25,16 +25,16 @@ const START: &str = "start a container";
 const RENAME: &str = "rename a container";
 const LIST: &str = "list containers";
 const INSPECT: &str = "inspect a container";
-/// Inspections at one time within a list.
+/// Concurrent inspect calls during a list.
 const INSPECTIONS: usize = 8;
-/// Between two looks at something that the engine does not announce.
+/// Polling interval for changes that Docker does not signal.
 const POLL: Duration = Duration::from_millis(100);
 
 impl DockerRuntime {
     pub(super) async fn create_container(&self, request: &CreateRequest) -> Result<Created, RuntimeError> {
         let facts = self.facts(request).await?;
         let body = translate::create_body(request, &facts)?;
-        // Somebody may have removed it while nothing ran here.
+        // The network may have been pruned while no container used it.
         if !request.assignment.container.isolation.no_network {
             self.network_ready(&request.identity, &request.network).await?;
         }
@@ -50,7 +50,7 @@ impl DockerRuntime {
         Ok(Created { id: made.id, warnings })
     }
 
-    /// Makes the container, with bounds for its output where nobody else set them.
+    /// Creates the container, with log rotation if neither the manifest nor Docker's configuration limits its logs.
     async fn make_bounded(
         &self,
         request: &CreateRequest,
@@ -61,7 +61,7 @@ impl DockerRuntime {
         if self.logs_without_end().is_some() || request.assignment.container.logging != Logging::default() {
             return Ok(made);
         }
-        // Only a container tells what the engine's configuration says of logs, and it keeps what it was made with.
+        // Docker's log defaults show only on a created container, and changing them means recreating it.
         let without_end = seen::logs_without_end(&self.look_at(&made.id, self.deadlines().look).await?);
         self.learn_logs(Some(without_end));
         if !without_end {
@@ -110,7 +110,7 @@ impl DockerRuntime {
     }
 
     pub(super) async fn admits_container(&self, spec: &ContainerSpec) -> Result<(), RuntimeError> {
-        // What its volumes are made of is asked when they are made.
+        // Volume drivers and options are checked later, at creation.
         let volumes = proto::needs::Volumes::new();
         let lack = proto::needs::lack(spec, &volumes, &self.features().await?, &[self.socket_path()]);
         lack.map_or(Ok(()), |lack| Err(RuntimeError::Lacking { lack }))
@@ -123,7 +123,7 @@ impl DockerRuntime {
         .await
     }
 
-    /// The stop signal, the grace to the millisecond (the engine's own stop counts seconds), then SIGKILL.
+    /// Sends the stop signal, waits for `grace`, then sends SIGKILL. Docker's own stop call takes only whole seconds.
     pub(super) async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         let inspected = match self.look_at(id, self.deadlines().look).await {
             Err(RuntimeError::NotFound { .. }) => return Ok(()),
@@ -155,7 +155,7 @@ impl DockerRuntime {
         }
     }
 
-    /// Returns once the container has no process. Without a limit of its own: `stop` has one.
+    /// Waits until the container has exited. The caller provides the timeout.
     async fn ended(&self, id: &str) -> Result<(), RuntimeError> {
         loop {
             let options = WaitContainerOptions { condition: "not-running".to_owned() };
@@ -183,7 +183,7 @@ impl DockerRuntime {
                 })
                 .await;
             match removed {
-                // Somebody else is at it: done when it is gone.
+                // Another removal is in progress; poll until the container is gone.
                 Err(RuntimeError::Conflict { cause, .. }) if cause.contains("already in progress") => {
                     tokio::time::sleep(POLL).await;
                 }
@@ -208,7 +208,7 @@ impl DockerRuntime {
         Ok(SeenContainer { state: seen.state.ended(by_itself), ..seen })
     }
 
-    /// One inspection; read leniently when the typed client cannot read it.
+    /// Inspects a container, falling back to lenient parsing if bollard cannot decode the response.
     pub(super) async fn look_at(&self, id: &str, limit: Duration) -> Result<Inspected, RuntimeError> {
         let thing = Thing::Container(id);
         let typed = self
@@ -248,7 +248,7 @@ impl DockerRuntime {
         Ok(seen)
     }
 
-    /// Containers that the engine's filters let through, without their times and codes.
+    /// Lists the containers that match `filters`. The result has no timestamps or exit codes.
     pub(super) async fn listed(&self, filters: HashMap<String, Vec<String>>) -> Result<Vec<Listed>, RuntimeError> {
         let query = format!("all=1&filters={}", plain::encode(&serde_json::json!(filters).to_string()));
         let options = ListContainersOptions { all: true, filters: Some(filters), ..ListContainersOptions::default() };
@@ -266,8 +266,7 @@ impl DockerRuntime {
         }
     }
 
-    /// The listed container with its state. `None` when it vanished meanwhile; one that cannot be looked at is still
-    /// there, in a state we do not know.
+    /// Fills in a listed container's state. `None` if it has vanished; `SeenState::Other` if the inspect fails.
     async fn completed(self, mut container: SeenContainer) -> Result<Option<SeenContainer>, RuntimeError> {
         match self.look_at(&container.id, self.deadlines().look_within_list).await {
             Ok(inspected) => {
@@ -286,12 +285,12 @@ impl DockerRuntime {
     }
 }
 
-/// Filter for what is of this cluster and node.
+/// The label filter that selects this cluster's containers on this node.
 pub(super) fn our_labels(identity: &Identity) -> Vec<String> {
     vec![format!("{}={}", label::CLUSTER, identity.cluster), format!("{}={}", label::NODE, identity.node)]
 }
 
-/// Only a word that plainly says "no process" makes a stop unnecessary.
+/// Unknown states count as running, so that a stop is never skipped by mistake.
 fn has_process(inspected: &Inspected) -> bool {
     !matches!(inspected.state.status.as_str(), "created" | "exited" | "dead" | "removing")
 }

@@ -1,8 +1,7 @@
-//! Did a process end by itself, or because it was asked to?
+//! Determines whether a container exited on its own or was stopped.
 //!
-//! A container does not say: one that was stopped ends with 0, too, if it heeds the signal. The engine's last events tell, and
-//! the engine forgets them when it ends. So an end that none of them tells of came with the engine's or the host's own, or
-//! nobody knows: it is never taken for one by itself.
+//! The exit code does not show it: a graceful stop also gives 0. Docker's recent events do, but are lost when Docker
+//! restarts. An exit without events may be due to a Docker or host shutdown, so it never counts as voluntary.
 
 use super::super::RuntimeError;
 use super::DockerRuntime;
@@ -18,18 +17,18 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 const EVENTS: &str = "tell how a container ended";
-/// The engine tells of an end a moment after it dates it.
+/// How long after a container's `FinishedAt` its exit event may be dated.
 const TOLD_WITHIN_MS: u64 = 1_000;
-/// Ends remembered; then all are forgotten and asked for again.
+/// Cache size; the cache is cleared when full.
 const ENDS_MAX: usize = 1_000;
-/// Signals by which a program is told something else than to end, unless its image says otherwise: HUP, USR1, USR2, CONT, WINCH.
+/// Signals that are not stop requests, unless one is the container's configured stop signal.
 const HARMLESS: [(&str, &str); 5] = [("1", "HUP"), ("10", "USR1"), ("12", "USR2"), ("18", "CONT"), ("28", "WINCH")];
 
-/// What was found out, by container and the moment of its end.
+/// Cached results of `ended_by_itself`, by container id and exit time.
 pub(super) type Ends = BTreeMap<(String, String), bool>;
 
 impl DockerRuntime {
-    /// Of a container that ended with 0: had nobody asked it to? False of all others.
+    /// Whether the container exited with 0 without having been asked to stop.
     pub(super) async fn ended_by_itself(&self, seen: &Inspected, limit: Duration) -> Result<bool, RuntimeError> {
         if seen.state.status != "exited" || seen.state.exit_code != 0 {
             return Ok(false);

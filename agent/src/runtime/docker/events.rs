@@ -1,7 +1,7 @@
-//! What the engine announces, as hints to look again.
+//! Subscribes to Docker's container events, which serve as hints to inspect a container again.
 //!
-//! Guarantees: none beyond "soon, mostly"; the engine drops events of a slow listener in silence. So a task of its own
-//! reads them, and the stream ends when hints come faster than they are taken: then everything must be looked up.
+//! Best effort: Docker silently drops events for a slow listener, so a dedicated task reads them. If its buffer
+//! overflows, the stream ends and the caller must list all containers again.
 
 use super::super::{Hint, Identity, RuntimeError};
 use super::DockerRuntime;
@@ -18,9 +18,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 const EVENTS: &str = "announce events";
-/// Hints kept for a listener that is busy.
+/// Events buffered while the consumer is busy.
 const BACKLOG: usize = 1024;
-/// What changes where a container is. Health checks of ours would drown it in `exec_*`.
+/// Only state changes: our health checks would flood the stream with `exec_*` events.
 const ACTIONS: [&str; 10] = ["create", "start", "restart", "die", "oom", "stop", "kill", "destroy", "pause", "unpause"];
 
 impl DockerRuntime {
@@ -28,7 +28,7 @@ impl DockerRuntime {
         &self,
         identity: &Identity,
     ) -> Result<BoxStream<'static, Result<Hint, RuntimeError>>, RuntimeError> {
-        // Asked from this moment on: what happens while the request is under way is replayed.
+        // With `since`, Docker replays events that occur while the subscription is being set up.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let filters = HashMap::from([
             ("type".to_owned(), vec!["container".to_owned()]),
@@ -40,7 +40,7 @@ impl DockerRuntime {
             filters: Some(filters),
             ..EventsOptions::default()
         };
-        // A question with an answer first: an engine that is away is an error here, not a stream that ends at once.
+        // Ping first, so that an unreachable Docker is an error instead of an empty stream.
         let limit = self.deadlines().look;
         let docker = self
             .call(EVENTS, Thing::Engine, limit, |docker| async move { docker.ping().await.map(|_| docker) })

@@ -1,8 +1,8 @@
-//! Commands inside containers, for health checks and hooks.
+//! Runs commands inside containers, for health checks and hooks.
 //!
-//! Flow: make, start, then read output and ask for the exit code, side by side. The end of the output is never waited
-//! for: a grandchild may hold it open for ever. A command past its time is killed with everything it started, and the
-//! answer is given only once it is dead. All of it goes on when the caller stops listening, so nothing is left behind.
+//! Flow: create the exec, start it, then read output while polling for the exit code. Never waits for EOF, since a
+//! grandchild may keep the pipe open. On timeout the command and its descendants are killed before the call returns.
+//! This continues even if the caller is cancelled, so no process leaks.
 
 use super::super::{ExecOutcome, RuntimeError};
 use super::failure::{Thing, one_line};
@@ -19,16 +19,16 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 const EXEC: &str = "run a command in a container";
 /// Bytes of output kept, from its end.
 const OUTPUT_MAX: usize = 4096;
-/// Between looks for the exit code while output is open.
+/// Interval for polling the exit code while the output stream is open.
 const POLL_OPEN: Duration = Duration::from_millis(200);
-/// The first wait once output ended: the code follows at once.
+/// First polling interval after EOF, when the exit code is imminent.
 const POLL_ENDED: Duration = Duration::from_millis(3);
-/// What is still in the pipe when the code is known may take this long.
+/// How long to read remaining output once the exit code is known.
 const DRAIN: Duration = Duration::from_millis(50);
 
 /// Exit codes of a command that was never started.
 const NOT_STARTED: [i64; 2] = [126, 127];
-/// What the engine says when what it stands on does not answer it, or the container is about to end.
+/// Error fragments that mean containerd is unresponsive, or the container is stopping or paused.
 const ENGINE_TROUBLE: [&str; 7] = [
     "ttrpc: ",
     "rpc error",
@@ -70,7 +70,7 @@ impl DockerRuntime {
                 Err(error)
             }
             Err(_) => match self.exec_killed(&exec).await? {
-                // It had ended, and the engine was late to say so.
+                // The command had already exited; Docker was slow to report it.
                 Some(exit_code) => outcome(exit_code, tail.text()),
                 None => Err(RuntimeError::CommandTimeout { after_ms: timeout_ms, output: tail.text() }),
             },
@@ -136,8 +136,7 @@ impl DockerRuntime {
         self.call(EXEC, Thing::Exec(exec), limit, |docker| async move { docker.inspect_exec(exec).await }).await
     }
 
-    /// Kills until the engine says that it ended. Also what had not begun yet: it may begin late. The exit code of one that
-    /// had ended by itself.
+    /// Kills the exec, even if it starts late, until Docker reports it ended. Returns the code if it exited on its own.
     async fn exec_killed(&self, exec: &str) -> Result<Option<i64>, RuntimeError> {
         within(EXEC, self.deadlines().look, async {
             let mut killed = false;
@@ -161,8 +160,8 @@ impl DockerRuntime {
     }
 }
 
-/// How a command ended; an error when the engine could not start it for a reason of its own, which it tells as the command's
-/// output, with a code that a command may have, too. A program that is not there is the command's failure.
+/// Docker reports its own failure to start an exec as output with code 126 or 127; this turns that into `Err`. A
+/// missing executable still counts as a failure of the command.
 fn outcome(exit_code: i64, output: String) -> Result<ExecOutcome, RuntimeError> {
     let is_engines = NOT_STARTED.contains(&exit_code) && ENGINE_TROUBLE.iter().any(|words| output.contains(words));
     if is_engines {
@@ -171,12 +170,12 @@ fn outcome(exit_code: i64, output: String) -> Result<ExecOutcome, RuntimeError> 
     Ok(ExecOutcome { exit_code, output })
 }
 
-/// Before its start an exec is not running either, but has no code.
+/// The exit code, if the exec has finished. One that has not started is not running either, but has no code.
 fn ended(seen: &ExecInspectResponse) -> Option<i64> {
     if seen.running == Some(true) { None } else { seen.exit_code }
 }
 
-/// The end of an output.
+/// The last `OUTPUT_MAX` bytes of a command's output.
 #[derive(Debug, Default)]
 struct Tail(Vec<u8>);
 

@@ -1,7 +1,7 @@
-//! What the engine's refusals mean.
+//! Classifies Docker's errors as `RuntimeError`s.
 //!
-//! The one rule that matters: only a plain 404 about the very thing asked for is "not there". Everything that was not
-//! understood, cut short or late means that nothing is known.
+//! Only a 404 about the requested object itself means `NotFound`. An unparsable, truncated or late response means that
+//! the outcome is unknown.
 
 use super::super::RuntimeError;
 use bollard::errors::Error;
@@ -9,24 +9,21 @@ use bollard::errors::Error;
 /// Longest cause passed on, in characters.
 const CAUSE_MAX: usize = 300;
 
-/// What a call is about.
+/// The object that a Docker call operates on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Thing<'a> {
     Engine,
     /// A container by id or name.
     Container(&'a str),
-    /// An image by reference.
     Image(&'a str),
-    /// A network by name.
     Network(&'a str),
-    /// A volume by name.
     Volume(&'a str),
     /// A command within a container.
     Exec(&'a str),
 }
 
 impl Thing<'_> {
-    /// Whether a 404 with these words is about this thing rather than about something it needs.
+    /// Whether a 404 message refers to this object, and not to one that it depends on.
     fn is_meant_by(self, words: &str) -> bool {
         let words = words.to_lowercase();
         match self {
@@ -56,12 +53,11 @@ impl std::fmt::Display for Thing<'_> {
     }
 }
 
-/// The twelve characters of an id that people read; a name stays whole.
+/// Shortens a container id to 12 characters; leaves names unchanged.
 fn short_id(id: &str) -> &str {
     if id.len() == 64 && id.bytes().all(|b| b.is_ascii_hexdigit()) { &id[..12] } else { id }
 }
 
-/// The meaning of an error of bollard's.
 pub fn classify(endpoint: &str, call: &'static str, thing: Thing<'_>, error: Error) -> RuntimeError {
     let unreachable = |cause: String| RuntimeError::Unreachable { endpoint: endpoint.to_owned(), cause };
     match error {
@@ -71,7 +67,7 @@ pub fn classify(endpoint: &str, call: &'static str, thing: Thing<'_>, error: Err
         Error::HyperLegacyError { err } if speaks_no_http(&err) => nonsense(call, &deepest(&err)),
         Error::HyperLegacyError { err } => unreachable(connect_cause(&err)),
         Error::HyperResponseError { err } => unreachable(deepest(&err)),
-        // What is left in the buffer when a stream of JSON ends in the middle of a word.
+        // The decoder's error for a JSON stream that ends in the middle of a value.
         Error::IOError { err } if err.to_string().contains("bytes remaining") => nonsense(call, &err.to_string()),
         Error::IOError { err } => unreachable(err.to_string()),
         Error::RequestTimeoutError => unreachable("no answer".to_owned()),
@@ -110,7 +106,7 @@ fn speaks_no_http(error: &(dyn std::error::Error + 'static)) -> bool {
     false
 }
 
-/// What to do about a refusal that is the node's to mend.
+/// Advice to append to errors that need a fix on the node; empty for other errors.
 fn remedy(message: &str) -> &'static str {
     let words = message.to_lowercase();
     let has = |part: &str| words.contains(part);
@@ -134,7 +130,7 @@ fn refusal(call: &'static str, thing: Thing<'_>, status: u16, message: &str) -> 
     }
 }
 
-/// What is taken, if the refusal says that something is.
+/// If the error is a conflict, names the resource that is already in use.
 fn taken(status: u16, message: &str, thing: Thing<'_>) -> Option<String> {
     let words = message.to_lowercase();
     let has = |part: &str| words.contains(part);
@@ -154,7 +150,7 @@ fn taken(status: u16, message: &str, thing: Thing<'_>) -> Option<String> {
     other.then(|| thing.to_string())
 }
 
-/// The engine's words on one line, cut where they get long.
+/// Collapses a Docker message to one line and truncates it.
 pub fn one_line(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     match line.char_indices().nth(CAUSE_MAX) {

@@ -1,4 +1,4 @@
-//! The engine itself and its images.
+//! Docker calls for engine information and images.
 
 use super::super::translate::{self, abilities, image};
 use super::super::{EngineInfo, ImageInfo, RuntimeError};
@@ -69,7 +69,7 @@ impl DockerRuntime {
         if image.is_empty() { Ok(None) } else { self.image_info(&image).await }
     }
 
-    /// Without force: the engine refuses what a container is made from and what has several names.
+    /// Does not force, so Docker refuses if a container uses the image or it has several tags.
     pub(super) async fn remove_unused_image(&self, id: &str) -> Result<(), RuntimeError> {
         let options = RemoveImageOptions { force: false, noprune: false, ..RemoveImageOptions::default() };
         let limit = self.deadlines().remove;
@@ -100,7 +100,7 @@ impl DockerRuntime {
         .await
     }
 
-    /// What a container is made from, by the name that people know if it means just that image now.
+    /// The image reference for a new container: the readable tag if it still points to the pinned image, else the pin.
     pub(super) async fn known_name(&self, spec: &ContainerSpec) -> Result<String, RuntimeError> {
         let reference = translate::image_reference(spec);
         if reference == spec.image {
@@ -124,7 +124,7 @@ impl DockerRuntime {
         })
     }
 
-    /// Drains the whole stream: an engine gives up a pull whose listener leaves.
+    /// Reads the progress stream to its end, because Docker aborts a pull when the client disconnects.
     async fn pull_to_the_end(&self, reference: &str, platform: Option<&str>) -> Result<(), RuntimeError> {
         let (name, tag) = image::split_reference(reference);
         let options = CreateImageOptions {
@@ -139,7 +139,7 @@ impl DockerRuntime {
         let silence = self.deadlines().pull_silence;
         loop {
             match tokio::time::timeout(silence, progress.next()).await {
-                // No container hangs on it: that is a failed pull, not an outcome nobody knows.
+                // Report a failed pull, not an unknown outcome: no container state is in doubt.
                 Err(_) => {
                     let cause =
                         format!("nothing came of it for {} s; its registry is slow or silent", silence.as_secs());

@@ -1,4 +1,4 @@
-//! A container's output as the engine kept it.
+//! Reads container logs from Docker.
 
 use super::super::translate::when;
 use super::super::{LogChunk, LogQuery, RuntimeError};
@@ -22,7 +22,7 @@ impl DockerRuntime {
         query: &LogQuery,
     ) -> Result<BoxStream<'static, Result<LogChunk, RuntimeError>>, RuntimeError> {
         let limit = self.deadlines().look;
-        // Looked at first so that an absent container is an error here, not an empty stream.
+        // Inspect first, so that a missing container is an error instead of an empty stream.
         self.look_at(id, limit).await?;
         let docker = self.call(LOGS, Thing::Container(id), limit, |docker| async move { Ok(docker) }).await?;
         let reader = Reader {
@@ -36,7 +36,7 @@ impl DockerRuntime {
         };
         let since = query.since;
         let read = stream::unfold(Some(reader), |reader| async move { reader?.read().await });
-        // The engine cuts to whole seconds.
+        // Docker rounds `since` down to whole seconds, so filter again here.
         let early = move |read: &Result<LogChunk, _>| match (read, since) {
             (Ok(chunk), Some(since)) => chunk.at().is_some_and(|at| at < since),
             _ => false,
@@ -51,10 +51,9 @@ struct Reader {
     chunks: BoxStream<'static, Result<LogOutput, Error>>,
     id: String,
     query: LogQuery,
-    /// How far it was read.
+    /// Position of the last line read.
     last: LogPosition,
-    /// A follower that the engine let go reads once more what is there: the engine may drop the last words of a
-    /// process that ends, and those are the ones that matter.
+    /// Set while the log is reread after a follow stream ended: Docker may drop an exiting process's final lines.
     again: Option<Resumption>,
 }
 
@@ -64,13 +63,13 @@ impl Reader {
     async fn read(mut self) -> Read {
         loop {
             let following = self.query.follow && self.again.is_none();
-            // Following has no end by nature; what is there already must come without a pause.
+            // No timeout while following; existing lines must arrive promptly.
             let silence = if following { None } else { Some(self.runtime.deadlines().look) };
             match next(&mut self.chunks, silence).await {
                 Err(limit) => return Some((Err(deadline(LOGS, limit)), None)),
                 Ok(None) if following => self.catch_up(),
                 Ok(None) => return None,
-                // It was removed: nothing is left to read.
+                // The container was removed, so nothing is left to read.
                 Ok(Some(Err(_))) if self.again.is_some() => return None,
                 Ok(Some(Err(error))) => {
                     return Some((Err(self.runtime.failed(LOGS, Thing::Container(&self.id), error)), None));
@@ -122,7 +121,7 @@ fn options(query: &LogQuery) -> LogsOptions {
     }
 }
 
-/// Each part begins with its time and a space.
+/// Splits off the timestamp that Docker puts in front of each log frame.
 fn chunk(output: &LogOutput) -> LogChunk {
     let stderr = matches!(output, LogOutput::StdErr { .. });
     let bytes: &[u8] = output.as_ref();

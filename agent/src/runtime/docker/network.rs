@@ -41,7 +41,8 @@ impl DockerRuntime {
         self.make_network(identity, network).await
     }
 
-    /// Only a bridge that was seen here can be missed, or one that nobody would miss: an engine may have a network of its own.
+    /// Whether the bridge was deleted. Docker may be in another network namespace, so a missing interface counts only
+    /// if it was visible before or, when that is unknown, if no container uses the network.
     fn is_bridge_gone(&self, bridge: &str, is_unused: bool) -> bool {
         let is_here = is_interface(bridge);
         let mut seen = self.shared.sees_bridge.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,8 +53,8 @@ impl DockerRuntime {
         is_gone
     }
 
-    /// Somebody deleted the bridge under the engine's network, and nothing reaches its containers any more: they leave it, it is
-    /// made again, and they come back with the addresses they had.
+    /// Repairs a network whose bridge was deleted: disconnects the containers, recreates the network, and reconnects
+    /// them with their previous addresses.
     async fn network_anew(
         &self,
         identity: &Identity,
@@ -98,7 +99,7 @@ impl DockerRuntime {
             .await;
         match made {
             Ok(_) => Ok(identity.bridge_name()),
-            // Another call of ours may have made it in between; if so it is there to be checked.
+            // A concurrent call may have just created the network; if so, validate it.
             Err(conflict @ RuntimeError::Conflict { .. }) => match self.network(&name).await {
                 Ok(found) => checked(identity, network, found),
                 Err(_) => Err(conflict),
@@ -125,8 +126,8 @@ impl DockerRuntime {
         )
     }
 
-    /// Makes a named volume when it is absent. One of the user's own must be there. What there is to say of one that is
-    /// there already and made otherwise than the manifest says now.
+    /// Creates a named volume if it is missing; an external one must exist. Returns a warning if an existing volume's
+    /// driver or options differ from the manifest.
     pub(super) async fn volume_ready(
         &self,
         request: &CreateRequest,
@@ -159,14 +160,14 @@ impl DockerRuntime {
             .map(|_| None)
     }
 
-    /// Makes a slot's volume without a name when it is absent.
+    /// Creates a slot's anonymous volume if it is missing.
     pub(super) async fn slot_volume_ready(
         &self,
         request: &CreateRequest,
         path: &str,
         name: &str,
     ) -> Result<(), RuntimeError> {
-        // Asking for one that is there, with labels of before or none, is answered with it as it is.
+        // Creating is idempotent: Docker returns an existing volume unchanged, whatever its labels.
         let body = translate::slot_volume_body(request, path, name);
         let limit = self.deadlines().make;
         self.call(VOLUME, Thing::Volume(name), limit, |docker| async move { docker.create_volume(body).await })
@@ -174,8 +175,8 @@ impl DockerRuntime {
             .map(|_| ())
     }
 
-    /// A volume that a container of another cluster holds: two clusters would write into each other's data. One left
-    /// behind by a cluster that is gone is taken over, as Compose does.
+    /// Fails if a container of another cluster uses the volume, since both would write to the same data. A volume that
+    /// another cluster merely left behind is adopted, as in Compose.
     async fn volume_is_not_shared(&self, identity: &Identity, name: &str) -> Result<(), RuntimeError> {
         let ours = identity.cluster.to_string();
         let holders = self.listed(HashMap::from([("volume".to_owned(), vec![name.to_owned()])])).await?;
@@ -202,14 +203,14 @@ impl DockerRuntime {
     }
 }
 
-/// Is there such an interface where this program runs? The engine's bridges are, since we listen on their addresses.
+/// Whether the interface exists in the agent's network namespace, as the bridge must for DNS to listen on it.
 fn is_interface(name: &str) -> bool {
-    // What cannot be read tells nothing.
+    // If the list is unreadable, assume that the interface exists.
     let Ok(table) = std::fs::read_to_string("/proc/thread-self/net/dev") else { return true };
     table.lines().any(|line| line.split(':').next().is_some_and(|found| found.trim() == name))
 }
 
-/// The bridge of a network that is there already, if it is the one we would make.
+/// Checks that an existing network matches the one we would create, and returns its bridge name.
 fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> Result<String, RuntimeError> {
     let conflict = |cause: String| {
         let name = identity.network_name();

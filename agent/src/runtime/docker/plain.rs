@@ -1,7 +1,7 @@
-//! One GET on the engine's socket, its body read into a shape of ours.
+//! A minimal HTTP GET on Docker's socket, decoded into our own lenient types.
 //!
-//! Used only where the typed client could not read an answer: an engine newer than the client may say a word the
-//! client does not know, and then the whole list would be lost. Never used to change anything.
+//! A read-only fallback for responses that bollard cannot decode: one unknown enum value from a newer Docker would
+//! otherwise fail a whole container list.
 
 use bollard::errors::Error;
 use serde::de::DeserializeOwned;
@@ -38,7 +38,7 @@ fn split(answer: &[u8]) -> Option<(u16, &[u8])> {
     Some((status, &answer[head + 4..]))
 }
 
-/// A value for a query: everything but letters, digits and `-._~` as `%XX`.
+/// Percent-encodes a query value.
 pub fn encode(value: &str) -> String {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"-._~".contains(&b);
     value.bytes().map(|b| if plain(b) { char::from(b).to_string() } else { format!("%{b:02X}") }).collect()

@@ -1,19 +1,17 @@
-//! What the engine has no call for, through the host's own process table: ends what an exec left behind, and finds out as whom
-//! a container's server runs.
+//! Uses the host's /proc for what Docker has no API for: killing an exec, and finding an application's user.
 //!
-//! Never touches a process outside the container: its control group must name the container.
+//! Never signals a process whose cgroup does not name the container.
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::fs;
 
-/// Processes of a container that are looked at.
+/// Maximum number of processes examined per container.
 const LOOKED_AT: usize = 64;
 
-/// `UID:GID` of the first process below this one, itself included, that root does not run. `None`: all are root's, or nobody can
-/// tell.
+/// `UID:GID` of the first non-root process among `pid` and its descendants. `None` if there is none or it is unknown.
 pub fn server_user(pid: i64) -> Option<String> {
     let maps = fs::read_to_string(format!("/proc/{pid}/uid_map")).ok()?;
-    // Users inside are others than here: their numbers would mean somebody else.
+    // With user namespace remapping, host ids would mean other users inside the container.
     let is_same = maps.split_whitespace().take(2).eq(["0", "0"]);
     let mut family = vec![pid];
     for index in 0..LOOKED_AT {
@@ -28,13 +26,12 @@ pub fn server_user(pid: i64) -> Option<String> {
     None
 }
 
-/// The effective one of a line of `/proc/PID/status`.
+/// The effective id from the `Uid:` or `Gid:` line of `/proc/PID/status`.
 fn id_in<'s>(status: &'s str, field: &str) -> Option<&'s str> {
     status.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().nth(1)
 }
 
-/// Kills the process an exec started, with its session (every exec begins one). `false` when the process is not of
-/// that container, or cannot be seen from here.
+/// Kills an exec's process and its whole session. Returns false if `pid` is invisible or not in that container.
 pub fn kill_exec(pid: i64, container_id: &str) -> bool {
     let Some(leader) = i32::try_from(pid).ok().filter(|pid| *pid > 0).and_then(Pid::from_raw) else { return false };
     if !belongs_to(pid, container_id) {
@@ -52,7 +49,7 @@ fn belongs_to(pid: i64, container_id: &str) -> bool {
     container_id.len() == 64 && groups.contains(container_id)
 }
 
-/// Each is asked for its control group once more: a session says nothing about whose a process is.
+/// The processes in `leader`'s session. Checks each one's cgroup, as a session id does not prove the container.
 fn session_members(leader: i64, container_id: &str) -> Vec<Pid> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     entries

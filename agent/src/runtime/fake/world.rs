@@ -1,7 +1,7 @@
-//! What is inside the fake engine: containers and the rules they follow.
+//! The state of the fake runtime. Never waits.
 //!
-//! The rules are those of the real one that matter here: names and addresses are unique, an address counts only while
-//! its container runs, images and networks must be there. Never waits.
+//! Enforces the Docker rules that matter here: names are unique, addresses are unique among running containers, and
+//! images and networks must exist.
 
 use super::super::translate::{self, wanted_volumes};
 use super::super::{
@@ -56,7 +56,7 @@ impl Container {
 }
 
 impl World {
-    /// Notes the call and takes its fault.
+    /// Records the call and pops its next queued fault.
     pub fn begin(&mut self, kind: CallKind, subject: &str) -> Result<Option<Fault>, RuntimeError> {
         let subject = self.containers.get(subject).map_or(subject, |c| c.request.name.as_str()).to_owned();
         self.calls.push(Call { kind, subject });
@@ -100,7 +100,7 @@ impl World {
             let cause = format!("`{}` is already in use by a container", request.name);
             return Err(RuntimeError::Conflict { what: "the container name".to_owned(), cause });
         }
-        // The same contradictions are refused as by the real one.
+        // Reject the same invalid requests as the real runtime.
         let features = translate::abilities::features(&BTreeSet::new(), "1.41");
         translate::create_body(request, &translate::Facts { features, ..translate::Facts::default() })?;
         for wanted in wanted_volumes(&request.assignment)? {
@@ -145,7 +145,7 @@ impl World {
         Ok(())
     }
 
-    /// `false` when it runs and does not heed.
+    /// Delivers the stop signal. Returns false if the container ignores it and keeps running.
     pub fn ask_to_stop(&mut self, id: &str) -> bool {
         match self.containers.get(id) {
             Some(container) if container.runs() && self.deaf.contains(&container.task()) => false,
@@ -192,7 +192,7 @@ impl World {
         Ok(seen(id, container))
     }
 
-    /// All, or those of a cluster and node, in the order of their tasks.
+    /// The containers, optionally only those of one cluster and node, sorted by task.
     pub fn seen(&self, identity: Option<&Identity>) -> Vec<SeenContainer> {
         let ours = |c: &Container| identity.is_none_or(|i| same_node(i, &c.request.identity));
         let mut all: Vec<SeenContainer> =
@@ -217,7 +217,7 @@ impl World {
         }
     }
 
-    /// Ends everything without a hint.
+    /// Makes all containers exit without emitting events.
     pub fn end_all(&mut self, exit_code: i32) {
         let lost = std::mem::replace(&mut self.hints_lost, true);
         for id in self.containers.keys().cloned().collect::<Vec<_>>() {
@@ -244,7 +244,6 @@ impl World {
         }
     }
 
-    /// What is there, and what comes if it is followed.
     pub fn logs(&mut self, id: &str, query: &LogQuery) -> Result<Logs, RuntimeError> {
         let container = self.containers.get_mut(id).ok_or_else(|| absent(id))?;
         let since = query.since.unwrap_or_default();
@@ -310,7 +309,7 @@ impl World {
     }
 }
 
-/// What a log holds, and what will come.
+/// The existing log lines and, when following, a channel of future ones.
 pub(super) type Logs = (Vec<LogChunk>, Option<mpsc::UnboundedReceiver<LogChunk>>);
 
 fn same_node(a: &Identity, b: &Identity) -> bool {

@@ -1,15 +1,15 @@
-//! What this node says it can do and allows, as features that placement knows.
+//! Computes the features that this node advertises to the scheduler: Docker capabilities and allowed privileges.
 //!
-//! Pure. Called by `docker` with the operator's permissions and the engine's API version.
+//! Pure. Called by `docker`.
 
 use proto::needs::{Ability, Permission};
 use std::collections::BTreeSet;
 
-/// API versions (1.MINOR) from which an engine has an ability.
+/// The minimum Docker API version (1.MINOR) for each ability.
 const SINCE: [(Ability, u32); 4] =
     [(Ability::VolumeSubpath, 45), (Ability::Annotations, 43), (Ability::MacAddress, 44), (Ability::ImageMounts, 48)];
 
-/// The features of a node whose operator allows these permissions and whose engine speaks this version, such as `1.41`.
+/// The node's features, given its `--allow` list and Docker's API version, such as `1.41`.
 pub fn features(allowed: &BTreeSet<Permission>, api_version: &str) -> BTreeSet<String> {
     let minor = api_version.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(0);
     let able = SINCE.iter().filter(|(_, since)| minor >= *since).map(|(ability, _)| ability.feature());

@@ -1,6 +1,4 @@
-//! Images: references taken apart, and what an image says of its own health and ports.
-//!
-//! Never asks a registry.
+//! Parses image references and image metadata (health check, ports, platform). Never contacts a registry.
 
 use super::super::ImageInfo;
 use super::when;
@@ -12,20 +10,19 @@ const NS_PER_MS: i64 = 1_000_000;
 const INTERVAL_MS: u64 = 30_000;
 const TIMEOUT_MS: u64 = 30_000;
 const RETRIES: u32 = 3;
-/// Between checks until the first success, where the image says nothing.
+/// Default check interval until the first success.
 const START_INTERVAL_MS: u64 = 1_000;
 
-/// `name`, `name:tag` or `name@digest` as the two halves that a pull asks for. Without either, the tag is `latest`.
+/// Splits a reference into name and tag or digest, as the pull API takes them. The default tag is `latest`.
 pub fn split_reference(reference: &str) -> (&str, &str) {
     if let Some((name, digest)) = reference.split_once('@') {
-        // A tag beside a digest says nothing: the digest decides.
+        // With both a tag and a digest, the tag is ignored.
         return (split_tag(name).0, digest);
     }
     let (name, tag) = split_tag(reference);
     (name, tag.unwrap_or("latest"))
 }
 
-/// What matters of an image.
 pub fn info(inspected: ImageInspect) -> ImageInfo {
     let config = inspected.config.unwrap_or_default();
     let parts = [inspected.os, inspected.architecture, inspected.variant];
@@ -42,15 +39,14 @@ pub fn info(inspected: ImageInspect) -> ImageInfo {
     }
 }
 
-/// Whether an image for `platform` will do where `asked` is asked for, both `OS[/ARCH[/VARIANT]]`: what either does not
-/// say is as good as any.
+/// Whether an image's `platform` satisfies `asked`. Both are `OS[/ARCH[/VARIANT]]`; omitted parts match anything.
 pub fn is_for(platform: &str, asked: Option<&str>) -> bool {
     let Some(asked) = asked else { return true };
     let same = |a: &str, b: &str| architecture(a) == architecture(b);
     platform.is_empty() || platform.split('/').zip(asked.split('/')).all(|(a, b)| same(a, b))
 }
 
-/// One name for what kernels and images call differently.
+/// Maps the kernel's architecture names to those that images use.
 fn architecture(name: &str) -> &str {
     match name {
         "x86_64" | "x86-64" => "amd64",
@@ -82,7 +78,7 @@ pub fn health(config: &HealthConfig, shell: Option<&[String]>) -> Option<HealthC
     })
 }
 
-/// Nanoseconds, 0 or absent meaning the default; what is below a millisecond becomes one.
+/// Converts nanoseconds to milliseconds, at least 1. Zero or `None` gives `default`.
 fn ms(ns: Option<i64>, default: u64) -> u64 {
     match ns {
         Some(ns) if ns > 0 => u64::try_from(ns / NS_PER_MS).unwrap_or(default).max(1),
@@ -97,7 +93,7 @@ fn ports(exposed: &[String]) -> Vec<ExposedPort> {
     ports
 }
 
-/// `80`, `80/tcp` or `53/udp`; SCTP is not ours to serve.
+/// Parses `80`, `80/tcp` or `53/udp`. SCTP is not supported.
 fn port(text: &str) -> Option<ExposedPort> {
     let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = match protocol {

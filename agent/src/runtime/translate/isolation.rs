@@ -1,7 +1,7 @@
-//! How far a container is kept apart from its host, in the engine's fields.
+//! Translates isolation settings (privileges, capabilities, devices, namespaces) to Docker's `HostConfig`.
 //!
-//! Pure. Never judges whether the node allows it: `create_body` asked that before. What is not said is not sent, but for two
-//! things that every container is kept from unless it says otherwise: writing raw packets, and gaining privileges by a program.
+//! Pure; `create_body` has already checked permissions. Unset options keep Docker's defaults, except that `NET_RAW` is
+//! dropped and `no-new-privileges` is set unless the manifest says otherwise.
 
 use bollard::models::{DeviceMapping, DeviceRequest, HostConfig, HostConfigCgroupnsModeEnum};
 use proto::needs::NET_RAW;
@@ -10,13 +10,12 @@ use std::collections::BTreeSet;
 
 use super::kernel::{some, some_map};
 
-/// Not an option of the engine: its own client turns it into two empty lists.
+/// Not an API option: the Docker CLI turns it into empty `MaskedPaths` and `ReadonlyPaths`, and so do we.
 const UNMASKED: &str = "systempaths=unconfined";
 
-/// A program that is started cannot have more privileges than who starts it, whatever its file says (setuid).
+/// Keeps setuid binaries from gaining privileges.
 const NO_NEW_PRIVILEGES: &str = "no-new-privileges";
 
-/// Adds what `isolation` says.
 pub fn fill(isolation: &Isolation, host: &mut HostConfig) {
     host.privileged = Some(isolation.privileged);
     host.cap_add = some(isolation.cap_add.iter().cloned());
@@ -38,7 +37,7 @@ pub fn fill(isolation: &Isolation, host: &mut HostConfig) {
         driver: r.driver.clone(),
         count: Some(r.count),
         device_ids: some(r.ids.iter().cloned()),
-        // The engine takes alternatives; there is one, whose parts must all hold.
+        // Docker takes an OR of AND lists; we send a single AND list.
         capabilities: (!r.capabilities.is_empty()).then(|| vec![r.capabilities.clone()]),
         options: some_map(&r.options),
     }));
@@ -57,14 +56,14 @@ pub fn fill(isolation: &Isolation, host: &mut HostConfig) {
     host.runtime.clone_from(&isolation.runtime);
 }
 
-/// Docker gives the right to write raw packets to every container: with it one speaks in the name of its neighbours on the
-/// bridge. `ping` does without it.
+/// Whether to skip our default of dropping `NET_RAW`. Docker grants it, but it lets a container spoof its neighbours on
+/// the bridge, and `ping` works without it.
 fn keeps_raw_packets(isolation: &Isolation) -> bool {
     let named = |list: &BTreeSet<String>| list.iter().any(|c| c == NET_RAW || c == "ALL");
     isolation.privileged || named(&isolation.cap_add) || named(&isolation.cap_drop)
 }
 
-/// Whether the manifest has a word of its own about it. A privileged container has all there is to gain.
+/// Whether to skip our default of `no-new-privileges`: the manifest sets it itself, or the container is privileged.
 fn may_gain_privileges(isolation: &Isolation) -> bool {
     isolation.privileged || isolation.security_opt.iter().any(|option| option.starts_with(NO_NEW_PRIVILEGES))
 }

@@ -1,6 +1,6 @@
-//! What a container gets of the kernel, in the engine's fields.
+//! Translates kernel resource settings (memory, CPU and other limits) to Docker's `HostConfig`.
 //!
-//! Pure. What is not said is not sent: the engine's default stays. Called by `translate`.
+//! Pure. Unset options keep Docker's defaults. Called by `translate`.
 
 use bollard::models::{HostConfig, ResourcesBlkioWeightDevice, ResourcesUlimits, ThrottleDevice};
 use proto::spec::{BlockIo, DeviceRate, Kernel};
@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::clamped;
 
-/// Adds what `kernel` says.
 pub fn fill(kernel: &Kernel, host: &mut HostConfig) {
     let (memory, cpu) = (&kernel.memory, &kernel.cpu);
     host.memory_reservation = memory.soft_limit_bytes.map(clamped);

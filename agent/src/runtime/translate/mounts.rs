@@ -1,6 +1,6 @@
-//! Volumes, host paths, memory and files, in the engine's fields; and the volumes to have before a container is made.
+//! Translates volumes, bind mounts, tmpfs, configs and secrets to Docker mounts and volume requests.
 //!
-//! Pure. Never looks whether a path exists. Called by `translate` and `docker`.
+//! Pure; never checks whether a path exists. Called by `translate` and `docker`.
 
 use bollard::models::{
     Mount as DockerMount, MountBindOptions, MountBindOptionsPropagationEnum, MountImageOptions, MountTmpfsOptions,
@@ -15,7 +15,7 @@ use super::super::{CreateRequest, Identity, RuntimeError};
 use super::kernel::some_map;
 use super::{CREATE, RESOLV_CONF, clamped};
 
-/// All that is mounted: in the engine's older form and in its newer one.
+/// All mounts of a container, split into Docker's `Binds` strings and its newer `Mounts` objects.
 pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), RuntimeError> {
     let (mut binds, mut mounts) = (Vec::new(), Vec::new());
     let written = &request.assignment.container.mounts;
@@ -25,7 +25,7 @@ pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), R
             None => mounts.push(docker_mount(mount, request)?),
         }
     }
-    // What the image declares and the manifest says nothing of.
+    // The image's `VOLUME` paths that the manifest does not mount.
     let declared = request.volumes.iter().filter(|(path, _)| !written.iter().any(|m| is_same_path(&m.target, path)));
     mounts.extend(declared.map(|(path, name)| DockerMount {
         typ: Some(MountType::VOLUME),
@@ -46,8 +46,8 @@ fn is_same_path(one: &str, other: &str) -> bool {
     one.trim_end_matches('/') == other.trim_end_matches('/')
 }
 
-/// A mount in the engine's older form, the only one in which it makes a host's directory (before API 1.42) and labels files
-/// for SELinux. That form cannot say a path with a colon, nor a part of a volume.
+/// The mount as a `Binds` string, if it needs one: only that form relabels for SELinux and (before API 1.42) creates a
+/// missing host directory. It cannot express a path with a colon or a volume subpath.
 fn short_form(mount: &Mount, assignment: &Assignment) -> Result<Option<String>, RuntimeError> {
     let mut options = vec![if mount.read_only { "ro" } else { "rw" }];
     let source = match &mount.source {
@@ -66,7 +66,7 @@ fn short_form(mount: &Mount, assignment: &Assignment) -> Result<Option<String>, 
     Ok(can_say.then(|| format!("{source}:{}:{}", mount.target, options.join(","))))
 }
 
-/// Our own files as the engine labels them under SELinux, without which no container may read them.
+/// A `Binds` string that relabels an agent-written file, which containers could not read under SELinux otherwise.
 fn label_for_containers(target: &str, path: &str) -> Option<String> {
     let can_say = !path.contains(':') && !target.contains(':');
     can_say.then(|| format!("{path}:{target}:ro,{}", Relabel::Shared.as_str()))
@@ -127,8 +127,7 @@ fn volume_of<'a>(assignment: &'a Assignment, name: &str) -> Result<&'a VolumeSpe
     })
 }
 
-/// Configs, secrets and the resolver's address: path inside and path on the host. A user's own mount over
-/// `/etc/resolv.conf` wins.
+/// Configs, secrets and resolv.conf, as (container path, host path). A user's mount on `/etc/resolv.conf` wins.
 fn files(request: &CreateRequest) -> Result<Vec<(String, String)>, RuntimeError> {
     let spec = &*request.assignment.container;
     if let Some(file) = spec.files.iter().find(|f| !request.files.contains_key(&f.target)) {
@@ -141,14 +140,13 @@ fn files(request: &CreateRequest) -> Result<Vec<(String, String)>, RuntimeError>
     Ok(files.chain(resolver).map(|(target, path)| (target.to_owned(), path.to_string_lossy().into_owned())).collect())
 }
 
-/// A named volume to have before the container is made.
+/// A named volume that must exist before the container is created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WantedVolume {
-    /// Its name in Docker.
     pub name: String,
     /// It must exist already; we never make it.
     pub external: bool,
-    /// The manifest's name of it.
+    /// The volume's key in the manifest; `name` is its name in Docker.
     pub key: String,
 }
 
@@ -169,7 +167,7 @@ pub fn wanted_volumes(assignment: &Assignment) -> Result<Vec<WantedVolume>, Runt
     Ok(wanted)
 }
 
-/// The body of "make a volume": labelled as ours and with the user's labels, by the driver and of what the manifest says.
+/// The request that creates a named volume, with the manifest's driver, options and labels, plus our labels.
 pub fn volume_body(identity: &Identity, assignment: &Assignment, wanted: &WantedVolume) -> VolumeCreateRequest {
     let volume = assignment.volumes.get(&wanted.key).cloned().unwrap_or_default();
     let mut labels: HashMap<String, String> =
@@ -186,7 +184,7 @@ pub fn volume_body(identity: &Identity, assignment: &Assignment, wanted: &Wanted
     }
 }
 
-/// What there is to say of a volume that is there and has another driver or other options than the manifest gives it now.
+/// A warning if the existing volume's driver or options differ from the manifest.
 pub fn made_otherwise(assignment: &Assignment, wanted: &WantedVolume, found: &Volume) -> Option<String> {
     let volume = assignment.volumes.get(&wanted.key)?;
     let same_driver = found.driver == volume.driver.as_deref().unwrap_or("local");
@@ -200,7 +198,7 @@ pub fn made_otherwise(assignment: &Assignment, wanted: &WantedVolume, found: &Vo
     })
 }
 
-/// The body of "make a volume" for one without a name: labelled with the slot that it belongs to.
+/// The request that creates an anonymous volume, labelled with the slot that owns it.
 pub fn slot_volume_body(request: &CreateRequest, path: &str, name: &str) -> VolumeCreateRequest {
     let service = &request.assignment.service;
     let labels = [

@@ -1,7 +1,7 @@
-//! Containers as the engine shows them.
+//! Converts Docker's list and inspect responses to our container types.
 //!
-//! Reads only the few fields that are needed, and a state word it does not know is `Other`: a newer engine must not
-//! make running containers look gone.
+//! Reads only the needed fields and maps unknown states to `Other`, so that a newer Docker cannot make running
+//! containers look gone.
 
 use super::super::{SeenContainer, SeenState};
 use super::when;
@@ -11,47 +11,42 @@ use proto::label;
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 
-/// What an inspection says, in our own shape: read leniently when the typed client cannot read the whole.
+/// The fields we use of an inspect response. Deserialized directly when bollard cannot decode the response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Inspected {
-    /// Docker's id.
     pub id: String,
-    /// Its name, a slash first.
+    /// Has a leading slash.
     pub name: String,
     pub state: State,
     pub config: Config,
-    /// Docker's id of its image.
+    /// The image id.
     pub image: String,
     pub mounts: Vec<MountPoint>,
-    /// What it was made with.
     pub host_config: HostConfig,
 }
 
-/// Something mounted, as an inspection says it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MountPoint {
     /// `volume`, `bind`, `tmpfs`.
     #[serde(rename = "Type")]
     pub kind: String,
-    /// Of a volume: its name.
+    /// The volume's name, if this is a volume.
     pub name: String,
-    /// Path inside.
+    /// The path in the container.
     pub destination: String,
 }
 
-/// The part of what a container was made with that matters when it goes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HostConfig {
-    /// Memory file systems by path.
+    /// Mount options by container path.
     pub tmpfs: Option<HashMap<String, String>>,
-    /// Where its output goes.
     pub log_config: LogConfig,
 }
 
-/// Where a container's output goes, the engine's own defaults included.
+/// The effective log settings, including Docker's defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LogConfig {
@@ -60,11 +55,10 @@ pub struct LogConfig {
     pub config: Option<HashMap<String, String>>,
 }
 
-/// The state part of an inspection.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct State {
-    /// The engine's word.
+    /// `created`, `running`, `exited`, ...
     pub status: String,
     /// Process id on the host.
     pub pid: i64,
@@ -80,22 +74,19 @@ pub struct State {
     pub finished_at: String,
 }
 
-/// The configuration part of an inspection.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Config {
     pub labels: Option<HashMap<String, String>>,
-    /// Signal that asks it to stop.
     pub stop_signal: Option<String>,
 }
 
-/// One line of a list, in our own shape.
+/// The fields we use of an entry in Docker's container list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Listed {
-    /// Docker's id.
     pub id: String,
-    /// Its names, a slash first.
+    /// Each has a leading slash.
     pub names: Option<Vec<String>>,
     pub labels: Option<HashMap<String, String>>,
 }
@@ -148,28 +139,22 @@ impl From<ContainerSummary> for Listed {
     }
 }
 
-/// Why a container that was listed under our labels is not one of ours after all, or is of a newer agent.
+/// Why the labels of a container that matched our filter cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
-    /// Somebody else wrote such labels: not ours, leave it alone.
+    /// The container is not ours and must be left alone.
     #[error("label `{label}` reads `{value}`")]
     Foreign {
         label: &'static str,
-        /// What it says; empty when absent.
+        /// Empty if the label is missing.
         value: String,
     },
-    /// Labels of another version: ours, but not to be understood.
+    /// The container is ours, but uses a label format that this agent does not know.
     #[error("labels are of version `{version}`, this agent knows {}; update it", label::VERSION)]
-    OtherVersion {
-        /// The version it carries.
-        version: String,
-    },
+    OtherVersion { version: String },
 }
 
-/// The container by its labels, in a given state.
-///
-/// # Errors
-/// `LabelError` when the labels do not name a task.
+/// Builds a `SeenContainer` from a container's labels. Fails if they do not identify a task.
 pub fn identify(
     id: &str,
     name: &str,
@@ -205,7 +190,6 @@ fn parse_labels(
     })
 }
 
-/// The state in our words.
 pub fn state(state: &State) -> SeenState {
     match state.status.as_str() {
         "created" => SeenState::Created,
@@ -225,10 +209,7 @@ pub fn state(state: &State) -> SeenState {
     }
 }
 
-/// An inspection as a container of ours.
-///
-/// # Errors
-/// `LabelError` when its labels do not name a task.
+/// Builds a `SeenContainer` from an inspect response. Fails if the labels do not identify a task.
 pub fn container(inspected: &Inspected) -> Result<SeenContainer, LabelError> {
     let none = HashMap::new();
     let labels = inspected.config.labels.as_ref().unwrap_or(&none);
@@ -236,21 +217,20 @@ pub fn container(inspected: &Inspected) -> Result<SeenContainer, LabelError> {
     Ok(SeenContainer { volumes: volumes(inspected), ..seen })
 }
 
-/// Its volumes: path inside to name in Docker.
+/// The container's volumes: container path to Docker volume name.
 pub fn volumes(inspected: &Inspected) -> BTreeMap<String, String> {
     let volumes = inspected.mounts.iter().filter(|mount| mount.kind == "volume" && !mount.name.is_empty());
     volumes.map(|mount| (mount.destination.clone(), mount.name.clone())).collect()
 }
 
-/// Does its output grow without end on the host's disk?
+/// Whether the container's log file has no size limit.
 pub fn logs_without_end(inspected: &Inspected) -> bool {
     let LogConfig { driver, config } = &inspected.host_config.log_config;
     driver == "json-file" && !config.as_ref().is_some_and(|options| options.contains_key("max-size"))
 }
 
-/// May the engine remove the volumes that it made for this container by itself? It gives them 64 hexadecimal digits for a
-/// name. Agents of before left all volumes without a name to it: those hold data. What is below a memory file system never
-/// held any.
+/// Whether the container's Docker-generated volumes (64 hex digits) can be removed with it: only if a tmpfs hides each
+/// of them. Others may hold data, because older agents let Docker create all anonymous volumes.
 pub fn may_clear_volumes(inspected: &Inspected) -> bool {
     let is_engines = |name: &str| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit());
     let memory = inspected.host_config.tmpfs.iter().flatten().map(|(path, _)| path.trim_end_matches('/'));

@@ -1,6 +1,6 @@
-//! The engine's times (RFC 3339, nanoseconds, any offset) as milliseconds or nanoseconds since 1970.
+//! Parses Docker's RFC 3339 timestamps to Unix time.
 //!
-//! Never fails loudly: what is not a time, or lies before 1970 as the engine's zero time does, is `None`.
+//! Returns `None` for invalid input and for times before 1970, such as Docker's zero time.
 
 use proto::revision::Wall;
 
@@ -9,7 +9,7 @@ pub fn parse(text: &str) -> Option<Wall> {
     nanoseconds(text).map(|at| Wall(at / 1_000_000))
 }
 
-/// The same, in nanoseconds since 1970.
+/// Like `parse`, in nanoseconds since 1970.
 pub fn nanoseconds(text: &str) -> Option<u64> {
     let (date, time) = text.split_once(['T', 't'])?;
     let mut parts = date.splitn(3, '-').map(|p| p.parse::<i64>().ok());
