@@ -1,6 +1,6 @@
-//! The audit in this server's own log, as it grows: what leaves the host with the log is out of the cluster's reach.
+//! Copies audit records to the process log, so that they can be shipped to where the cluster cannot alter them.
 //!
-//! Reads State only. Begins with what is made after the server has started.
+//! Only reads State. Skips records created before the server started.
 
 use std::fmt::{Display, Formatter, Result};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::engine::State;
 use crate::engine::model::AuditRecord;
 
-/// Tells each record once, as long as the server runs.
+/// Logs each new audit record once, until the server stops.
 pub async fn follow(mut states: watch::Receiver<Arc<State>>, stop: CancellationToken) {
     let mut last = states.borrow_and_update().audit().made();
     loop {
@@ -26,7 +26,7 @@ pub async fn follow(mut states: watch::Receiver<Arc<State>>, stop: CancellationT
     }
 }
 
-/// A record on one line. As one text, because thousands of them a second are written by each server.
+/// Formats a record as one string instead of tracing fields, because a server may log thousands per second.
 struct Line<'a>(&'a AuditRecord);
 
 impl Display for Line<'_> {
@@ -48,7 +48,7 @@ impl Display for Line<'_> {
     }
 }
 
-/// `name="value"`, so that no value can pass for another field.
+/// Writes `name="value"`, escaped so that a value cannot forge another field.
 fn field(f: &mut Formatter<'_>, name: &str, value: &str) -> Result {
     if value.bytes().all(|b| matches!(b, b' '..=b'~') && !matches!(b, b'"' | b'\\')) {
         for part in [" ", name, "=\"", value, "\""] {

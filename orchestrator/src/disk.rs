@@ -1,17 +1,16 @@
-//! Files that are either there whole or not at all, and directories whose entries survive a power cut.
+//! Atomic file writes and directory operations that survive a power failure.
 //!
-//! Never retries a failed sync: after one, what the disk holds is unknown. Called by `raft`, by `pki/ring` for
-//! the sealing keys, and by `server/joining`.
+//! Never retries a failed sync: the disk's contents are then unknown. Used by `raft`, `pki` and `server/joining`.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// What the name of an unfinished file ends with.
+/// Suffix of a file that is still being written.
 pub const UNFINISHED: &str = ".tmp";
 
-/// Creates a directory that only we may enter, with its parents, durably; sound if it is there already.
+/// Durably creates a directory and its parents with mode 0700. Succeeds if it already exists.
 pub fn create_private_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     match dir.parent() {
@@ -25,7 +24,7 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Replaces `dir/name` by `content`: written beside it, synced, renamed, and the directory synced.
+/// Atomically replaces `dir/name`: writes a temporary file, syncs it, renames it, and syncs the directory.
 pub fn write_whole(dir: &Path, name: &str, content: &[u8]) -> io::Result<PathBuf> {
     let unfinished = dir.join(format!("{name}{UNFINISHED}"));
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;

@@ -1,7 +1,7 @@
-//! Settles which image a service has, once its first task runs: what its node made the container from becomes part of the release.
+//! Pins a service's image once its first task runs, by recording in the release which image the node used.
 //!
-//! For services whose image nobody could name when they were applied, and for those of releases before. Never decides: what is to be
-//! asked is `engine::images`'s. Runs while this server leads.
+//! Covers services whose image could not be resolved at apply time, or that older versions created. `engine::images`
+//! selects the tasks to ask about. Active only on the leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::engine::{Command, Outcome, images};
 use crate::raft::{Applied, RaftHandle};
 use crate::switchboard::Switchboard;
 
-/// Between two looks at State, however often it changes.
+/// Minimum interval between scans of State.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Before a node that could not say is asked again.
+/// Delay before retrying a service whose image could not be pinned.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
 
-/// Settles images until this server stops.
+/// Pins images until this server stops.
 pub async fn run(raft: RaftHandle, switchboard: Switchboard, stop: CancellationToken) {
     let mut states = raft.state();
     let mut later: BTreeMap<ServiceKey, Instant> = BTreeMap::new();

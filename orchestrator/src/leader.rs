@@ -1,6 +1,6 @@
-//! One task that exists exactly while this server leads: changed | deadline | lost -> reconcile -> propose.
+//! The leader's control loop: on each State change, deadline or lease event, runs `reconcile` and proposes the plan.
 //!
-//! Owns the leases. Never writes State but by proposing a plan.
+//! Owns the node leases. Changes State only through Raft.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ pub use term::LeaseEvent;
 
 pub mod term;
 
-/// Leads whenever this server is the leader, until stopped.
+/// Runs the control loop whenever this server is the leader, until stopped.
 pub async fn run(raft: RaftHandle, mut events: mpsc::UnboundedReceiver<LeaseEvent>, stop: CancellationToken) {
     let mut leadership = raft.leadership();
     loop {
@@ -28,7 +28,7 @@ pub async fn run(raft: RaftHandle, mut events: mpsc::UnboundedReceiver<LeaseEven
         tokio::select! {
             () = stop.cancelled() => return,
             changed = leadership.changed() => if changed.is_err() { return },
-            // Heartbeats of a time when somebody else leads say nothing here.
+            // Discard lease events while another server is the leader.
             event = events.recv() => if event.is_none() { return },
         }
     }
@@ -72,7 +72,7 @@ async fn lead(
     }
 }
 
-/// Waits for a reason to look again; false when leading is over.
+/// Waits until the next reconcile round is due. Returns false on shutdown or loss of leadership.
 #[allow(clippy::too_many_arguments, reason = "the leader's loop owns all of them; a struct would only rename them")]
 async fn wait(
     raft: &RaftHandle,
@@ -105,7 +105,7 @@ async fn wait(
     }
 }
 
-/// Has a newer State version known to all servers. False when leading is over.
+/// Proposes raising the State version. Returns false if this server is no longer the leader.
 async fn raise_version(raft: &RaftHandle, command: Command) -> bool {
     match raft.propose(None, command).await {
         Ok(_) => tracing::info!("state version raised"),

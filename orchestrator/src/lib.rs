@@ -1,4 +1,4 @@
-//! The control plane: State replicated by Raft, one task that leads, and two doors.
+//! The control plane: State replicated by Raft, the leader's reconcile loop, and gRPC APIs for operators and agents.
 
 pub mod access;
 pub mod api;

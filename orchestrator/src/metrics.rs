@@ -1,7 +1,6 @@
-//! This server in figures, as a file that Prometheus' node exporter reads (its textfile collector).
+//! Writes server metrics to a file for the textfile collector of Prometheus' node exporter (`--metrics-file`).
 //!
-//! A file, so that nothing listens that is not authenticated. `text` is pure. Written whole, every ten seconds; never
-//! read. Started by `server` if `--metrics-file` names one.
+//! A file avoids an unauthenticated listener. It is replaced atomically every ten seconds. Started by `server`.
 
 use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -12,10 +11,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::raft::{RaftHandle, RaftMetrics};
 
-/// Between two versions of the file.
+/// Interval between writes of the file.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// Writes the file until it is told to stop, and takes it away then: old figures are worse than none.
+/// Rewrites the file until stopped, then deletes it: stale metrics are worse than none.
 pub async fn keep(raft: RaftHandle, file: PathBuf, stop: CancellationToken) {
     let mut failed = false;
     loop {
@@ -40,15 +39,15 @@ async fn write(file: &Path, text: String) -> std::io::Result<()> {
     let mut unfinished = file.as_os_str().to_owned();
     unfinished.push(".tmp");
     tokio::fs::write(&unfinished, text).await?;
-    // Whoever collects it is another user; nothing in it is secret.
+    // The node exporter runs as another user, and the metrics are not secret.
     tokio::fs::set_permissions(&unfinished, std::fs::Permissions::from_mode(0o644)).await?;
     tokio::fs::rename(&unfinished, file).await
 }
 
-/// One metric: its name, what it is, its kind, and its value.
+/// A metric's name, help text, type and value.
 struct Metric(&'static str, &'static str, &'static str, f64);
 
-/// The figures in Prometheus' text format.
+/// Renders the metrics in Prometheus' text format.
 fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
     let number = |n: u64| n as f64;
     let seconds = |us: u64| us as f64 / 1e6;

@@ -70,10 +70,9 @@ struct Arguments {
     advertise: Option<IpAddr>,
 }
 
-/// Life of a certificate.
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(30 * 86_400);
 
-/// The TCP doors that were asked for.
+/// The TCP settings from `--listen` and `--advertise`.
 fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>) -> anyhow::Result<Option<Tcp>> {
     let Some(listen) = listen else { return Ok(None) };
     let advertise = advertise.unwrap_or(listen);
@@ -84,7 +83,7 @@ fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>) -> anyhow::Result<Opti
     Ok(Some(Tcp { listen, advertise, operators: OPERATORS_PORT, agents: AGENTS_PORT, life: CERTIFICATE_LIFE }))
 }
 
-/// Runs a command line, the program's own name first, until a signal; 0 when it ended because it was asked to.
+/// Runs the server with the given argv until a signal arrives. Exits with 0 after a requested shutdown.
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     let arguments = Arguments::parse_from(words);
     proto::journal::open("info,openraft=warn");
@@ -103,7 +102,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// The cluster to join, if the data directory holds nothing: a unit starts with the same line ever after.
+/// The cluster to join. `--join` is ignored once the server has joined, so a systemd unit can keep the flag.
 fn join(arguments: &Arguments) -> anyhow::Result<Option<Join>> {
     let is_known = arguments.data_dir.join("server-id").exists() || arguments.data_dir.join("identity").exists();
     if arguments.join.is_empty() || is_known {
@@ -142,7 +141,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         tcp: tcp(arguments.listen, arguments.advertise)?,
     };
     let mut terminate = signal(SignalKind::terminate())?;
-    // One that waits for a cluster to let it in can be ended too.
+    // Handle signals during startup too: joining a cluster can wait indefinitely.
     let mut server = tokio::select! {
         started = start(config) => started?,
         _ = terminate.recv() => return Ok(()),
@@ -163,7 +162,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tells the service manager, if it asks to be told, that the log still takes questions: a sync that hangs does not.
+/// Pings the systemd watchdog, if enabled, as long as the Raft core responds. A hung fsync stops the pings.
 async fn feed_watchdog(server: &RunningServer) {
     let Some(limit) = sd_notify::watchdog_enabled() else { return std::future::pending().await };
     loop {

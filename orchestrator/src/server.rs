@@ -1,4 +1,4 @@
-//! Composition root: builds every room, hands out the handles, stops them in order. The only file naming all rooms.
+//! Composition root: creates and connects all the server's components, and stops them in order.
 
 use proto::id::{ClusterId, ServerId};
 use proto::ranges::{self, Cidr, RANGE_PREFIX_DEFAULT};
@@ -42,14 +42,13 @@ mod joining;
 
 pub use joining::{Join, JoinError};
 
-/// What a server must be told.
 #[derive(Debug, Clone)]
 pub struct ServerConfig {
     /// Holds the log, the snapshots and the server's id.
     pub data_dir: PathBuf,
-    /// Socket of the operators' door.
+    /// Unix socket of the operator API.
     pub api_socket: PathBuf,
-    /// Socket of the agents' door.
+    /// Unix socket of the agent API.
     pub agents_socket: PathBuf,
     /// The sealing key: a file outside the data directory.
     pub seal_key: PathBuf,
@@ -63,22 +62,22 @@ pub struct ServerConfig {
     pub range: Option<Cidr>,
     /// Nets that the host uses already.
     pub used: Vec<Cidr>,
-    /// TCP doors; absent: unix sockets only.
+    /// TCP listeners; `None` for unix sockets only.
     pub tcp: Option<Tcp>,
 }
 
 /// How a server is reached from other hosts: TLS 1.3 only.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tcp {
-    /// The address both doors listen on.
+    /// The address that both ports bind to.
     pub listen: IpAddr,
-    /// The address that others are told.
+    /// The address that other hosts use to reach this server.
     pub advertise: IpAddr,
     /// The operators' port; 0: any.
     pub operators: u16,
     /// The agents' port; 0: any.
     pub agents: u16,
-    /// Life of a certificate.
+    /// Lifetime of issued certificates.
     pub life: Duration,
 }
 
@@ -89,39 +88,29 @@ pub enum ServerError {
     Raft(#[from] RaftError),
     #[error(transparent)]
     Seal(#[from] SealError),
-    /// A directory or socket.
     #[error("cannot {verb} {path}: {source}")]
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
     #[error("{path} answers already: another server runs; stop it, or choose another directory")]
     Running { path: PathBuf },
-    /// No data, and not told to make some.
     #[error(
         "{path} holds no cluster; start with --bootstrap to make one, or join one with --join HOST:PORT and a token"
     )]
     Empty { path: PathBuf },
-    /// No range is free.
     #[error("every range tried overlaps a route of this host; choose one with --range, such as --range 172.30.0.0/16")]
     NoRange,
-    /// The operator's range cannot be used.
     #[error("range {range} cannot be used: {why}; choose another with --range")]
-    Range {
-        range: Cidr,
-        /// What is wrong with it.
-        why: String,
-    },
-    /// The first command was not accepted.
+    Range { range: Cidr, why: String },
+    /// The `Bootstrap` command failed.
     #[error("the cluster could not be bootstrapped: {0}")]
     Bootstrap(String),
     #[error(transparent)]
     Authority(#[from] AuthorityError),
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// A server that joins must be reached.
     #[error("a server that joins others must be reached by them: name its address with --listen IP")]
     JoinsUnreached,
     #[error("cannot listen on {address}: {source}; choose another address with --listen")]
     Port { address: SocketAddr, source: std::io::Error },
-    /// Calls that nobody decided about.
     #[error("the table of rights and the calls differ: {0}; this build must not run")]
     Rights(String),
     #[error("this server did not become leader within {LEAD_WITHIN_S} s; see its log")]
@@ -137,8 +126,8 @@ pub struct RunningServer {
     ports: Option<[SocketAddr; 2]>,
 }
 
-/// Starts a server: the log, what happens while it leads, and its doors. Ready when this returns; one that joins, or that
-/// comes back to others, may not have caught up yet.
+/// Starts Raft, the background tasks and the listeners. On return the server accepts calls, but may still be catching
+/// up with the leader.
 pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     make_dir(&config.data_dir)?;
     let is_new = !config.data_dir.join("server-id").exists();
@@ -165,7 +154,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let (lease_sender, lease_events) = mpsc::unbounded_channel();
     let leading = tokio::spawn(leader::run(raft.clone(), lease_events, stop.clone()));
     let is_alone = raft.is_alone().await?;
-    // Others give a key only to one that shows what it joined with: the first server of a cluster has nothing to show.
+    // Fetching a key from peers needs the certificate from enrolment, which the cluster's first server lacks.
     let may_be_given = !is_alone && joined.is_some();
     let authority = AuthorityWatch::follow(raft.clone(), sealer.clone(), clock.clone(), may_be_given, stop.clone())?;
     if is_alone {
@@ -247,7 +236,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     Ok(RunningServer { raft, stop, tasks, sockets: [config.api_socket, config.agents_socket], ports: opened })
 }
 
-/// What a server shows that has joined others: now, or at an earlier start.
+/// The credentials from joining a cluster, now or at an earlier start; `None` for the server that bootstraps.
 async fn joined(config: &ServerConfig, is_new: bool) -> Result<Option<Joined>, ServerError> {
     let earlier = joining::earlier(&config.data_dir)?;
     if earlier.is_some() || !is_new {
@@ -261,7 +250,7 @@ async fn joined(config: &ServerConfig, is_new: bool) -> Result<Option<Joined>, S
     }
 }
 
-/// What this server says of itself.
+/// The details that this server announces to the cluster.
 fn info(id: ServerId, [operators, peers]: [String; 2]) -> ServerInfo {
     ServerInfo {
         id,
@@ -277,38 +266,36 @@ fn info(id: ServerId, [operators, peers]: [String; 2]) -> ServerInfo {
 // === impl RunningServer ===
 
 impl RunningServer {
-    /// Writes figures of this server to a file from now on.
+    /// Starts writing Prometheus metrics to `file`.
     pub fn write_metrics(&mut self, file: PathBuf) {
         self.tasks.push(tokio::spawn(metrics::keep(self.raft.clone(), file, self.stop.clone())));
     }
 
-    /// Resolves when the log is lost: the process must end, because it can acknowledge nothing any more.
+    /// Resolves when Raft stops. The process must then exit, because it can no longer acknowledge writes.
     pub async fn lost(&self) -> RaftError {
         self.raft.lost().await
     }
 
-    /// Returns once the log's core has taken a question; false when it has ended.
+    /// Liveness probe: returns true once the Raft core responds, false if it has stopped.
     pub async fn answers(&self) -> bool {
         self.raft.answers().await
     }
 
-    /// How its log is doing.
     pub fn metrics(&self) -> RaftMetrics {
         self.raft.metrics()
     }
 
-    /// Where operators and agents reach it over TCP, in this order.
+    /// The bound TCP addresses: operators first, then agents.
     pub fn ports(&self) -> Option<[SocketAddr; 2]> {
         self.ports
     }
 
-    /// Closes the doors, then the log.
-    /// One that leads others hands leadership over first: writes pause for less than an election.
+    /// Stops the listeners, then Raft. A leader first transfers leadership, which is faster than an election.
     pub async fn shutdown(self) {
         self.raft.hand_over().await;
         self.stop.cancel();
         for task in self.tasks {
-            // A door with open streams is not waited for for ever.
+            // Open streams can keep a listener alive, so do not wait indefinitely.
             let _ = tokio::time::timeout(Duration::from_secs(2), task).await;
         }
         if let Err(error) = self.raft.shutdown().await {
@@ -320,8 +307,8 @@ impl RunningServer {
     }
 }
 
-/// Makes this server the first voter when the data are new. If it is the only one, waits until it leads, and writes the
-/// first command; one of several comes back as it was.
+/// Bootstraps Raft if the data directory is new. A sole voter then waits to become the leader, and proposes the
+/// `Bootstrap` command if State has no cluster yet.
 async fn lead_cluster(raft: &RaftHandle, config: &ServerConfig) -> Result<(), ServerError> {
     if !raft.is_bootstrapped().await? {
         raft.bootstrap(&config.api_socket.display().to_string()).await?;
@@ -358,7 +345,7 @@ fn choose_ranges(config: &ServerConfig) -> Result<Ranges, ServerError> {
     Ok(chosen.into())
 }
 
-/// The operator's range for containers, and the one behind it for services.
+/// Validates the `--range` for containers, and takes the next range of the same size for services.
 fn with_neighbour(containers: Cidr, used: &[Cidr]) -> Result<ranges::Ranges, ServerError> {
     let wrong = |why: String| ServerError::Range { range: containers, why };
     if !(8..=28).contains(&containers.prefix()) {

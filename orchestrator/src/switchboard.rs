@@ -1,6 +1,6 @@
-//! Connects a stream that an operator opens with the agent that feeds it. Knows neither door.
+//! Routes log streams and image queries between the operator API and agent sessions, without depending on either.
 //!
-//! `dispatcher` plugs each session in and delivers chunks; `api` opens streams. Bounded: a slow reader slows its agent.
+//! `dispatcher` registers sessions and delivers chunks; `api` opens streams. A slow reader applies backpressure.
 
 use proto::id::{NodeId, SessionId};
 use proto::v1;
@@ -13,28 +13,25 @@ use tokio::sync::{mpsc, oneshot};
 /// Messages that may wait for a slow operator.
 const CHUNKS_WAITING: usize = 4;
 
-/// Time for a node to say which images it has; a registry may be asked on the way.
+/// Timeout for a node's answer to an image query, which may include a registry lookup.
 const IMAGES_WITHIN: Duration = Duration::from_secs(5);
 
-/// What an agent pushes.
+/// One message of a log stream from an agent.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Pushed {
-    /// It begins to read, at this moment of its clock (0: it does not say).
+    /// The agent opened the log at this time on its own clock; 0 if not reported.
     Opened {
-        /// In milliseconds since 1970.
         at_unix_ms: u64,
     },
     Chunk(v1::LogChunk),
-    /// Why there is no more.
+    /// The stream ended with this error.
     Problem(String),
-    /// There is no more.
+    /// The end of the log was reached.
     Complete,
 }
 
-/// Why a stream could not be opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// The node has no session here.
     #[error("node {0} has no connection to this server now; try again when `ctl get nodes` shows it ready")]
     NoSession(NodeId),
 }
@@ -45,7 +42,7 @@ pub struct Switchboard {
     inner: Arc<Inner>,
 }
 
-/// What an agent pushes for one reader.
+/// The receiving end of one log stream from an agent.
 #[derive(Debug)]
 pub struct Feed {
     chunks: mpsc::Receiver<Pushed>,
@@ -69,7 +66,7 @@ struct Inner {
 struct Tables {
     sessions: BTreeMap<NodeId, (SessionId, mpsc::Sender<v1::ServerMessage>)>,
     streams: BTreeMap<u64, (NodeId, mpsc::Sender<Pushed>)>,
-    /// Nodes whose agents say which images they have.
+    /// Nodes whose agents support image queries.
     know_images: BTreeSet<NodeId>,
     questions: BTreeMap<u64, (NodeId, oneshot::Sender<Vec<v1::ImageAnswer>>)>,
 }
@@ -81,12 +78,12 @@ impl Switchboard {
         self.inner.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A session came; it takes the place of an earlier one of its node.
+    /// Registers a node's session, replacing any previous one.
     pub fn plug(&self, node: NodeId, session: SessionId, sender: mpsc::Sender<v1::ServerMessage>) {
         self.tables().sessions.insert(node, (session, sender));
     }
 
-    /// A session went, and with it what it was asked and did not begin; a later one of its node is left alone.
+    /// Unregisters a session and drops its pending requests. Does nothing if a newer session has replaced it.
     pub fn unplug(&self, node: NodeId, session: SessionId) {
         let mut tables = self.tables();
         if tables.sessions.get(&node).is_some_and(|(s, _)| *s == session) {
@@ -97,12 +94,12 @@ impl Switchboard {
         }
     }
 
-    /// The node's agent says which images it has when it is asked.
+    /// Records that the node's agent supports image queries.
     pub fn knows_images(&self, node: NodeId) {
         self.tables().know_images.insert(node);
     }
 
-    /// Asks a node for images. `None`: it cannot say, or not in time.
+    /// Queries a node about images; `None` if it is disconnected, lacks support, or times out.
     pub async fn ask_images(&self, node: NodeId, images: Vec<v1::ImageQuestion>) -> Option<Vec<v1::ImageAnswer>> {
         let question = self.inner.next.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, answer) = oneshot::channel();
@@ -127,12 +124,12 @@ impl Switchboard {
         if tables.questions.get(&answers.question).is_some_and(|(asked, _)| *asked == from)
             && let Some((_, asker)) = tables.questions.remove(&answers.question)
         {
-            // Whoever asked may have gone.
+            // The requester may have timed out.
             let _ = asker.send(answers.images);
         }
     }
 
-    /// Asks a node to push a task's log. It is told to stop when the feed is dropped.
+    /// Asks a node's agent to stream a task's log. Dropping the feed stops the stream.
     pub async fn open_log(&self, node: NodeId, task: u64, query: v1::LogQuery) -> Result<Feed, OpenError> {
         let stream = self.inner.next.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
@@ -147,19 +144,19 @@ impl Switchboard {
         let board = self.clone();
         let (reading, reader_gone) = oneshot::channel();
         tokio::spawn(async move {
-            // Not by a sender of our own: while there is one, the feed has no end.
+            // Uses a oneshot because holding a clone of the chunk sender would keep the feed from ever ending.
             let _: Result<(), _> = reader_gone.await;
             board.tables().streams.remove(&stream);
             let close =
                 v1::ServerMessage { message: Some(v1::server_message::Message::CloseLog(v1::CloseLog { stream })) };
-            // The session may have gone: then there is nobody to tell.
+            // Sending fails only if the session has already ended.
             let _ = session.send(close).await;
         });
         Ok(Feed { chunks: receiver, _reading: reading })
     }
 
-    /// Takes the sending half of an open stream, once; `None` when its reader has gone, or when another node was asked.
-    /// `from`: the node that answers; `None`: any, because it is on this host.
+    /// Takes the sending half of an open stream, once; `None` if its reader is gone or it belongs to another node.
+    /// `from` is the calling agent's node, or `None` for a local caller, which may answer any stream.
     pub fn answer(&self, stream: u64, from: Option<NodeId>) -> Option<mpsc::Sender<Pushed>> {
         let mut tables = self.tables();
         let asked = tables.streams.get(&stream).map(|(node, _)| *node)?;

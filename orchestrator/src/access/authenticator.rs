@@ -1,4 +1,4 @@
-//! Who a caller is at this moment: by its certificate or the socket it came through, and by what State says of it.
+//! Identifies a caller from its certificate or unix socket, checked against the identities in the current State.
 
 use proto::id::ClusterId;
 use proto::identity::Subject;
@@ -12,27 +12,26 @@ use crate::engine::model::Asker;
 use crate::pki::peer_cert::PeerCert;
 use crate::raft::Clock;
 
-/// How callers of a door are known.
 #[derive(Debug, Clone)]
 pub(super) struct Authenticator {
     state: watch::Receiver<Arc<State>>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) local: bool,
-    /// The cluster that this server joins, before it has its State.
+    /// The cluster this server is joining; used to check peers until the first State arrives.
     joins: Option<ClusterId>,
-    /// Changes with what callers are judged by: each open stream looks again then, and not at every change of State.
+    /// Fires when identities or permissions change, so open streams need not be rechecked on every State change.
     pub(super) people: watch::Receiver<()>,
 }
 
 // === impl Authenticator ===
 
 impl Authenticator {
-    /// Whoever comes is local, and stays so.
+    /// For unix sockets: every caller is `Caller::Local`.
     pub(super) fn local(state: watch::Receiver<Arc<State>>, clock: Arc<dyn Clock>) -> Authenticator {
         Authenticator { state, clock, local: true, joins: None, people: watch::channel(()).1 }
     }
 
-    /// Whoever comes is who its certificate says, or nobody.
+    /// For TLS listeners: callers are identified by certificate, or are `Caller::Nobody` without one.
     pub(super) fn remote(
         state: watch::Receiver<Arc<State>>,
         clock: Arc<dyn Clock>,
@@ -42,7 +41,7 @@ impl Authenticator {
         Authenticator { state, clock, local: false, joins, people }
     }
 
-    /// `on_behalf_of`: for whom a server passes the call on.
+    /// `on_behalf_of` is the original caller if another server forwarded the call.
     pub(super) fn caller(
         &self,
         certificate: Option<&PeerCert>,
@@ -52,7 +51,7 @@ impl Authenticator {
         let Some(shown) = certificate else { return Ok(if self.local { Caller::Local } else { Caller::Nobody }) };
         let (state, now) = (self.state.borrow().clone(), self.clock.wall());
         let caller = match (&shown.name.subject, self.joins) {
-            // Who sends the State has to be let in before it is here.
+            // A joining server has no State yet, so it must accept the leader on its certificate alone.
             (Subject::Server(id), Some(joins)) if state.cluster().is_none() => {
                 let holds = shown.name.cluster == joins && now < shown.name.until;
                 holds.then_some(Caller::Server(*id)).ok_or_else(|| {
@@ -68,7 +67,7 @@ impl Authenticator {
     }
 }
 
-/// Tells when somebody comes, goes or gets other rights.
+/// Returns a channel that fires when an identity is added or removed, or its permissions change.
 fn people(mut states: watch::Receiver<Arc<State>>) -> watch::Receiver<()> {
     let (sender, people) = watch::channel(());
     let mut seen = states.borrow_and_update().clone();

@@ -1,7 +1,6 @@
-//! One call that came through the gate: who makes it and from where, may it still, and how the audit and other servers
-//! are told.
+//! Per-call context: the authenticated caller and its address, for authorization, auditing and forwarding.
 //!
-//! The gate puts one beside each request; whoever carries the call out later can ask it once more. Never waits for the log.
+//! `Gate` adds it to each request's extensions, so handlers can recheck permissions. Never waits for the Raft log.
 
 use proto::identity::Subject;
 use proto::limits::AUDIT_TEXT_MAX;
@@ -23,11 +22,11 @@ use crate::raft::Requester;
 pub struct CallContext {
     authenticator: Arc<Authenticator>,
     refusals: Refusals,
-    /// The path of what is called.
+    /// The gRPC method path.
     path: String,
     caller: Caller,
     certificate: Option<Arc<PeerCert>>,
-    /// For whom a server passes the call on.
+    /// The original caller, if another server forwarded the call.
     on_behalf_of: Option<Asker>,
     /// `IP:PORT`, or the user and process at the other end of a unix socket.
     from: String,
@@ -49,7 +48,7 @@ fn origin(extensions: &Extensions) -> String {
 // === impl CallContext ===
 
 impl CallContext {
-    /// Finds out who makes a call that the gate looks at; not yet whether it may.
+    /// Authenticates the caller. Does not check permissions.
     pub(super) fn new<B>(
         authenticator: &Arc<Authenticator>,
         refusals: &Refusals,
@@ -73,17 +72,17 @@ impl CallContext {
         Ok(CallContext { authenticator, refusals, path, caller, certificate, on_behalf_of, from })
     }
 
-    /// The one beside a request.
+    /// The context that `Gate` stored in the request's extensions.
     pub fn of(extensions: &Extensions) -> Result<Arc<CallContext>, Status> {
         extensions.get().cloned().ok_or_else(|| Status::internal("the call came past the gate"))
     }
 
-    /// Another call by the same caller, which comes as a part of this one.
+    /// The context for a sub-call of `path` by the same caller, such as one change in a `MakeChanges` stream.
     pub(super) fn part(&self, path: &str) -> CallContext {
         CallContext { path: path.to_owned(), ..self.clone() }
     }
 
-    /// A part as a call of its own, with what the gate would have put beside it.
+    /// Builds a standalone request for a sub-call, with its context attached.
     pub fn request<T>(&self, path: &str, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.extensions_mut().insert(Arc::new(self.part(path)));
@@ -94,7 +93,7 @@ impl CallContext {
         &self.caller
     }
 
-    /// Somebody with a certificate of its own calls, and not a server for somebody: that server looks after its streams.
+    /// Whether the caller used its own certificate. Forwarded streams are rechecked by the forwarding server.
     pub(super) fn is_direct(&self) -> bool {
         self.certificate.is_some() && self.on_behalf_of.is_none()
     }
@@ -103,35 +102,35 @@ impl CallContext {
         self.path.rsplit('/').next().unwrap_or(&self.path)
     }
 
-    /// Who calls, in the audit's words.
+    /// The caller as recorded in the audit log.
     pub fn asker(&self) -> Asker {
         Asker { who: self.caller.to_string(), from: self.from.clone() }
     }
 
-    /// Who calls, for the server that the call is passed on to.
+    /// The caller as sent along with a forwarded call.
     pub fn for_servers(&self) -> Asker {
         Asker { who: self.caller.for_servers(), from: self.from.clone() }
     }
 
-    /// By which right, for the server that the command is passed on to.
+    /// The caller, method and project scope, sent with a forwarded command so that the leader can authorize it.
     pub fn requester(&self) -> Requester {
         let project = self.caller.project().cloned();
         Requester { who: self.caller.for_servers(), call: self.name().to_owned(), project }
     }
 
-    /// The call, about something.
+    /// Builds an audit note for this call.
     pub fn note(&self, project: &str, object: String, detail: String) -> AuditNote {
         AuditNote { call: self.name().to_owned(), project: bounded(project), object, detail, refused: false }
     }
 
-    /// Has it noted that the call is refused, and hands the refusal on.
+    /// Records the denial in the audit log and returns `why`.
     pub fn refused(&self, project: &str, object: String, why: Status) -> Status {
         let note = self.note(project, object, bounded(why.message()));
         self.refusals.note(self.asker(), AuditNote { refused: true, ..note });
         why
     }
 
-    /// Refuses what the caller may not do any more, or not as it could when it called.
+    /// Authorizes the call again; fails if the caller's permissions were revoked or changed since it began.
     pub fn still(&self) -> Result<(), Status> {
         let present = self.authenticator.caller(self.certificate.as_deref(), self.on_behalf_of.as_ref(), &self.path)?;
         rights::allow(&present, &self.path)?;
@@ -141,7 +140,7 @@ impl CallContext {
         }
     }
 
-    /// Resolves when a caller may no longer make a call that it was allowed, with the reason.
+    /// Resolves with the error once the caller loses permission for this call or its certificate expires.
     pub(super) async fn ended(self: Arc<Self>) -> Status {
         let mut people = self.authenticator.people.clone();
         let until = self.certificate.as_ref().map_or(u64::MAX, |shown| shown.name.until.0);
@@ -159,7 +158,7 @@ impl CallContext {
     }
 }
 
-/// What a caller wrote does not get longer into the log than it will be kept.
+/// Truncates caller-supplied text to the audit limit before it enters the Raft log.
 fn bounded(text: &str) -> String {
     text.chars().take(AUDIT_TEXT_MAX).collect()
 }

@@ -1,4 +1,4 @@
-//! Who calls, as far as it was proved.
+//! The authenticated identity of a caller.
 
 use proto::id::{NodeId, ProjectName, ServerId};
 use proto::identity::{OperatorName, OperatorRole, Subject};
@@ -14,21 +14,18 @@ use crate::pki::peer_cert::PeerCert;
 pub enum Caller {
     /// Somebody who may open this host's unix sockets: an admin, or the agent of this host.
     Local,
-    /// Another server.
     Server(ServerId),
-    /// The agent of a node.
     Agent(NodeId),
     Operator {
         name: OperatorName,
-        /// How far it may go.
         role: OperatorRole,
-        /// Only this project.
+        /// If set, the operator is restricted to this project.
         project: Option<ProjectName>,
     },
     Nobody,
 }
 
-/// Whom State does not know any more: revoked, or a node that was removed.
+/// The error for an identity that is no longer in State: it was revoked, or its node was removed.
 pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
     match subject {
         Subject::Agent(node) if state.was_node_removed(*node) => removed(state, *node),
@@ -36,7 +33,7 @@ pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
     }
 }
 
-/// What the agent of a node is told that was removed: it stops what it runs, unless it was told of something later.
+/// The error for a removed node's agent. It makes the agent stop its tasks, unless it has seen a later revision.
 pub fn removed(state: &State, node: NodeId) -> Status {
     let mut status =
         Status::unauthenticated(format!("{}; join again with a fresh token", Rejection::NodeRemoved(node)));
@@ -50,7 +47,7 @@ pub fn removed(state: &State, node: NodeId) -> Status {
 // === impl Caller ===
 
 impl Caller {
-    /// Whom a certificate stands for now, at this call. What it may do is State's word, not its own.
+    /// Resolves a certificate to a caller. Permissions come from State, not from the certificate.
     pub fn of(shown: &PeerCert, state: &State, now: Wall, call: &str) -> Result<Caller, Status> {
         let PeerCert { name, key } = shown;
         let subject = &name.subject;
@@ -77,7 +74,7 @@ impl Caller {
         Caller::known(subject, &known.grant)
     }
 
-    /// May it speak for this node? An agent for its own only.
+    /// Checks that the caller may act for `node`. An agent may act only for its own node.
     pub fn speaks_for(&self, node: NodeId) -> Result<(), Status> {
         match self {
             Caller::Local => Ok(()),
@@ -86,7 +83,7 @@ impl Caller {
         }
     }
 
-    /// The node whose agent it is; `None`: any, because it is on this host.
+    /// The calling agent's node; `None` for a local caller, which may act for any node.
     pub fn node(&self) -> Result<Option<NodeId>, Status> {
         match self {
             Caller::Local => Ok(None),
@@ -95,7 +92,7 @@ impl Caller {
         }
     }
 
-    /// What it is restricted to.
+    /// The project the caller is restricted to, if any.
     pub fn project(&self) -> Option<&ProjectName> {
         match self {
             Caller::Operator { role: OperatorRole::Deployer | OperatorRole::Viewer, project, .. } => project.as_ref(),

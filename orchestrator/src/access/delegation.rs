@@ -1,6 +1,6 @@
-//! For whom a server passes a call on: two headers, believed only from a server.
+//! Two headers that name the original caller of a forwarded call. They are trusted only when a server sends them.
 //!
-//! A server could sign itself any certificate: what it says of a caller is worth as much as its own.
+//! This gives servers no extra power: they hold the CA key and could issue any certificate.
 
 use proto::identity::Subject;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Request};
@@ -12,28 +12,28 @@ use crate::engine::State;
 use crate::engine::model::{Asker, Grant};
 use crate::raft::{ForwardError, Requester};
 
-/// Who calls, in the audit's words.
+/// Header with the original caller's name, such as `operator/alice`.
 const WHO: &str = "wherry-behalf-of";
 const FROM: &str = "wherry-behalf-from";
 
-/// Writes down for whom a call is passed on.
+/// Sets the headers that name the original caller.
 pub fn put(headers: &mut HeaderMap, asker: &Asker) {
     for (name, text) in [(WHO, &asker.who), (FROM, &asker.from)] {
         headers.remove(name);
-        // Names and addresses are plain characters; what is not is not passed on, and the call refused.
+        // Names and addresses are ASCII. An invalid value is left out, and the receiver denies the call.
         if let Ok(value) = HeaderValue::from_str(text) {
             headers.insert(name, value);
         }
     }
 }
 
-/// For whom a call is passed on, if it is. Who is no server cannot say so.
+/// Reads the original caller from the headers, if present. Trust the result only if a server sent the request.
 pub(super) fn of<T>(request: &Request<T>) -> Option<Asker> {
     let text = |name| request.headers().get(name).and_then(|v| v.to_str().ok()).map(str::to_owned);
     Some(Asker { who: text(WHO)?, from: text(FROM).unwrap_or_default() })
 }
 
-/// Who that is now.
+/// Looks up the original caller in the current State.
 pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
     match asker.who.as_str() {
         "local" => return Ok(Caller::Local),
@@ -49,7 +49,7 @@ pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
     }
 }
 
-/// May who asked another server for a change make it, as this one knows who that is? The other one may lag behind.
+/// Authorizes a forwarded command again on this server, because the forwarding server's State may be stale.
 pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardError> {
     let asker = Asker { who: requester.who.clone(), from: String::new() };
     let judged = caller(&asker, state).and_then(|caller| {
@@ -65,11 +65,11 @@ pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardErro
     })
 }
 
-/// How a caller without a certificate is called between servers.
+/// Header value for a caller without a certificate.
 pub(super) const NOBODY: &str = "nobody";
 
 impl Caller {
-    /// Somebody who is known, with what it may do.
+    /// Builds the caller for an enrolled identity from its grant.
     pub(super) fn known(subject: &Subject, grant: &Grant) -> Result<Caller, Status> {
         match (subject, grant) {
             (Subject::Agent(node), Grant::Agent) => Ok(Caller::Agent(*node)),
@@ -80,7 +80,7 @@ impl Caller {
         }
     }
 
-    /// As other servers are told.
+    /// The caller's name as sent with forwarded calls.
     pub(crate) fn for_servers(&self) -> String {
         match self {
             Caller::Nobody => NOBODY.to_owned(),

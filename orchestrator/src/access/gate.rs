@@ -1,6 +1,6 @@
-//! The choke point: a layer around all services of a door.
+//! A tower layer that authenticates and authorizes every gRPC call.
 //!
-//! Never looks into messages. Puts a `CallContext` beside the request, and ends the streams of callers whose right has ended.
+//! Never decodes messages. Attaches a `CallContext` to the request, and ends streams whose caller loses permission.
 
 use proto::id::ClusterId;
 use std::future::Future;
@@ -26,12 +26,12 @@ pub struct Gate {
 // === impl Gate ===
 
 impl Gate {
-    /// Before a unix socket that only its owner may open: who comes through is local.
+    /// For a unix socket that only its owner can open: every caller is local.
     pub fn local(state: watch::Receiver<Arc<State>>, clock: Arc<dyn Clock>, refusals: Refusals) -> Gate {
         Gate { authenticator: Arc::new(Authenticator::local(state, clock)), refusals }
     }
 
-    /// Before a TLS listener: who comes through is who its certificate says, or nobody.
+    /// For a TLS listener: callers are identified by certificate, or are anonymous without one.
     pub fn remote(
         state: watch::Receiver<Arc<State>>,
         clock: Arc<dyn Clock>,
@@ -49,7 +49,6 @@ impl<S> Layer<S> for Gate {
     }
 }
 
-/// A service behind the gate.
 #[derive(Debug, Clone)]
 pub struct Gated<S> {
     gate: Gate,
@@ -75,7 +74,7 @@ where
         let judged = CallContext::new(authenticator, refusals, &request).and_then(|context| {
             match rights::allow(context.caller(), request.uri().path()) {
                 Ok(()) => Ok(Arc::new(context)),
-                // A stranger must not fill the log.
+                // Not audited: anonymous callers could fill the Raft log.
                 Err(why) if *context.caller() == Caller::Nobody => Err(why),
                 Err(why) => Err(context.refused("", String::new(), why)),
             }

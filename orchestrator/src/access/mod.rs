@@ -1,14 +1,14 @@
-//! Who may do what: one table, one choke point in front of both doors, nothing allowed that is not written.
+//! Authentication and authorization for all gRPC services: one permission table, deny by default.
 //!
 //! # Flow
-//! `gate` stands before every service: it finds out who calls (a local socket, a verified certificate, nobody), asks
-//! State whether that identity still is what it says, and `rights` whether it may make this call. The doors then ask
-//! the `CallContext` beside the request about what only the message tells: whose node, which project.
+//! `gate` wraps every service. It identifies the caller (local socket, verified certificate or anonymous), checks in
+//! State that the identity is still valid, and looks the call up in `rights`. Handlers then use the request's
+//! `CallContext` for checks that depend on the message: which node, which project.
 //!
 //! # Guarantees
-//! What an operator may do is read from State at each call, never from its certificate. A stream ends when the right to
-//! it ends. A call without a row is refused, and a server whose calls have not all a row does not start. What is refused
-//! to somebody who is known is noted for the audit (`refusals`).
+//! Permissions are read from State on each call, never from the certificate. A stream ends when its caller loses
+//! permission. A call missing from the table is denied, and a server with an incomplete table does not start. Denied
+//! calls of authenticated callers are audited (`refusals`).
 
 mod authenticator;
 mod call_context;

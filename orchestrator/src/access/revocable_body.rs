@@ -1,4 +1,4 @@
-//! A body that ends before its stream does, with a reason: the right to it has ended, or who answers has.
+//! An HTTP body that can be cut short with a gRPC status: the caller lost permission, or this server lost leadership.
 
 use bytes::Bytes;
 use http_body::Frame;
@@ -30,15 +30,14 @@ impl<F> std::fmt::Debug for RevocableBody<F> {
     }
 }
 
-// === impl Guarded ===
+// === impl RevocableBody ===
 
 impl<F: Future<Output = Status> + Send + 'static> RevocableBody<F> {
-    /// What a caller sends.
     pub fn request(inner: Body, ended: F) -> Body {
         Body::new(RevocableBody { inner, ended: Box::pin(ended), half: Half::Request })
     }
 
-    /// What a caller is sent: it ends with the reason as its status.
+    /// Wraps a response body; the status from `ended` is sent as its trailers.
     pub fn response(inner: Body, ended: F) -> Body {
         Body::new(RevocableBody { inner, ended: Box::pin(ended), half: Half::Response })
     }

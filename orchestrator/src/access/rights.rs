@@ -1,6 +1,6 @@
-//! The table: every call, who may make it, where it is answered, and what its request is about.
+//! The table of all gRPC calls: who may make each, which server answers it, and which project its request targets.
 //!
-//! Pure. `Own` is judged by what the message says: an agent's own node, a restricted operator's own project.
+//! Pure. `Own` depends on the message: it must target the agent's own node or the restricted operator's own project.
 
 use proto::identity::OperatorRole;
 use proto::v1;
@@ -20,32 +20,30 @@ pub enum Right {
 /// Where a call is answered, and how it gets there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallRoute {
-    /// By whichever server was asked.
+    /// Answered by the server that received the call.
     Here,
-    /// By the leader: one message, one answer.
+    /// A unary call answered by the leader.
     Leader,
-    /// By the leader: one message, a stream of answers.
+    /// A server-streaming call answered by the leader.
     LeaderWatch,
-    /// By the leader: a stream of messages.
+    /// A client-streaming or bidirectional call answered by the leader.
     LeaderStream,
-    /// By whichever server was asked, which passes the command on that it stands for; by the leader if that cannot be done.
+    /// The receiving server forwards only the resulting command; if it cannot, the whole call goes to the leader.
     Command,
 }
 
-/// What a request is about.
+/// The projects that a request targets.
 #[derive(Debug)]
 pub enum About<'a> {
     Nothing,
     One(&'a str),
-    /// Each of these projects.
     Several(Vec<&'a str>),
-    /// One project, or all when it is empty: narrowed for who is restricted.
+    /// One project, or all if empty. An empty filter is narrowed to a restricted caller's own project.
     Filter(&'a mut String),
 }
 
-/// A request of the operators' door.
+/// An operator API request that can name the projects it targets.
 pub trait ScopedRequest {
-    /// What it is about.
     fn about(&mut self) -> About<'_>;
 }
 
@@ -55,14 +53,10 @@ use Right::{No, Own, Yes};
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
     pub call: &'static str,
-    /// Another server.
     pub server: Right,
     pub agent: Right,
-    /// An operator with all rights.
     pub admin: Right,
-    /// An operator that changes projects.
     pub deployer: Right,
-    /// An operator that looks.
     pub viewer: Right,
     pub nobody: Right,
     pub route: CallRoute,
@@ -73,7 +67,7 @@ macro_rules! calls {
         $call:ident $server:ident $agent:ident $admin:ident $deployer:ident $viewer:ident $nobody:ident $route:ident
         $($request:ident |$message:pat_param| $about:expr)?;
     )* })*) => {
-        /// All calls. What is not here is refused.
+        /// All calls. A call that is not listed is denied.
         pub const TABLE: &[Row] = &[$($(Row {
             call: concat!("/", $service, "/", stringify!($call)),
             server: $server,
@@ -93,8 +87,8 @@ macro_rules! calls {
     };
 }
 
-// Who may: another server, agent, admin, deployer, viewer, nobody. Then where it is answered, and what its request is about.
-// Two calls have the request of another: PlanProject that of ApplyProject, WatchSnapshot that of GetSnapshot.
+// Columns: permission for server, agent, admin, deployer, viewer, anonymous; route; request type; targeted project.
+// PlanProject shares its request type with ApplyProject, and WatchSnapshot with GetSnapshot.
 calls! {
     "wherry.v1.Enrolment" {
         Enrol                No  No  No  No  No  Yes Leader;
@@ -169,7 +163,7 @@ fn log_targets(request: &v1::LogsRequest) -> About<'_> {
     }
 }
 
-/// A node runs tasks of all projects: who is restricted is not told of it.
+/// A question about a node names no project and is denied to restricted callers: nodes run tasks of all projects.
 fn question(request: &v1::WhyRequest) -> About<'_> {
     match request.project.as_str() {
         "" => service(request.service.as_ref()),
@@ -188,16 +182,15 @@ fn row(call: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.call == call)
 }
 
-/// Where a call is answered.
 pub fn route(call: &str) -> CallRoute {
     row(call).map_or(CallRoute::Here, |row| row.route)
 }
 
-/// What the table says of a caller and a call.
+/// Looks up the caller's permission for a call.
 pub fn right(caller: &Caller, call: &str) -> Right {
     let Some(row) = row(call) else { return No };
     match caller {
-        // The socket's permissions are what keeps others out. Nobody enrols there: who may open it is known.
+        // File permissions protect the socket. Local callers need no enrolment, and are never other servers.
         Caller::Local if row.nobody == Yes || row.server == Yes => No,
         Caller::Local => Yes,
         Caller::Server(_) => row.server,
@@ -209,7 +202,6 @@ pub fn right(caller: &Caller, call: &str) -> Right {
     }
 }
 
-/// Refuses a call that the caller may not make.
 pub fn allow(caller: &Caller, call: &str) -> Result<(), Status> {
     if right(caller, call) != No {
         return Ok(());
@@ -232,7 +224,7 @@ mod tests {
     use super::*;
     use prost::Message;
 
-    /// The schema's streams are exactly those that are named; so a call that is added is thought of here.
+    /// The streaming routes must match the schema's streaming calls, so that a new call gets the right route.
     #[test]
     fn every_stream_of_the_schema_is_passed_on_as_one() {
         let set = prost_types::FileDescriptorSet::decode(v1::DESCRIPTOR).expect("a schema");

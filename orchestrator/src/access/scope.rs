@@ -1,7 +1,6 @@
-//! What a request is about, for callers who are restricted to one project.
+//! Enforces the project restriction of callers that are limited to one project.
 //!
-//! A request of the operators' door about which `rights` says nothing does not compile into it: every call goes through
-//! `admit`.
+//! Every operator API call goes through `admit`, so a request type with no scope in `rights` does not compile.
 
 use std::sync::Arc;
 use tonic::{Request, Status};
@@ -9,18 +8,18 @@ use tonic::{Request, Status};
 use super::CallContext;
 use super::rights::{About, ScopedRequest};
 
-/// Takes in a request that changes something: with who asks.
+/// Like `admit`, but also returns the call's context, which a change needs for the audit log.
 pub fn admit_change<T: ScopedRequest>(request: Request<T>) -> Result<(Arc<CallContext>, T), Status> {
     let call = CallContext::of(request.extensions())?;
     confined(&call, request.into_inner()).map(|message| (call, message))
 }
 
-/// Takes a request in, from a caller that the gate let through. Restricted callers are held to their project.
+/// Unwraps a request, denying it if a restricted caller targets another project.
 pub fn admit<T: ScopedRequest>(request: Request<T>) -> Result<T, Status> {
     admit_change(request).map(|(_, message)| message)
 }
 
-/// Takes in a change that came as a part of a call, if the caller may make the call now that it stands for.
+/// Authorizes one change from a stream as if it were a new call of `path`.
 pub fn admit_part<T: ScopedRequest>(whole: &CallContext, path: &str, message: T) -> Result<(CallContext, T), Status> {
     let call = whole.part(path);
     call.still().map_err(|why| call.refused("", String::new(), why))?;

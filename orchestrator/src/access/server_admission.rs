@@ -1,13 +1,13 @@
-//! Whom a server hears: other servers, and one that it does not know yet, as far as its log goes.
+//! Decides which calls to accept from other servers, including servers that are not in the local State yet.
 //!
-//! A server that was away does not know who joined meanwhile. That one may lead by now, or be elected only with this one's
-//! vote, and who it is stands in the very log that it sends. So what raft itself judges, by terms and by who has the longer
-//! log, is heard from whoever the authority let in and nobody is known to have removed. All else asks for trust that only
-//! State gives: keys, commands and calls for others. Pure.
+//! A server that was offline does not know who joined meanwhile. The new server may be the leader by now, or need this
+//! server's vote, and its membership is recorded in the very log it sends. So RPCs that Raft validates itself (by term
+//! and log length) are accepted from any server with a valid certificate that is not known to be removed. Everything
+//! else (keys, forwarded commands and calls) requires membership in State. Pure.
 //!
 //! # Caveats
-//! A server that lags behind a removal still knows the one that was removed. Where raft does not judge, the door looks at
-//! who leads (`raft::PeerDoor`).
+//! A server that has not applied a removal yet still accepts the removed server. For calls that Raft does not validate,
+//! `raft::PeerDoor` also checks who the leader is.
 
 use proto::id::ServerId;
 use proto::identity::Subject;
@@ -16,8 +16,8 @@ use tonic::Status;
 use crate::engine::State;
 use crate::forward::not_leading;
 
-/// What raft judges. Not `TakeLead`: it asks for an election that nobody was asked about, and who hands leadership over
-/// does so to one that has all of its log.
+/// RPCs that Raft validates itself. `TakeLead` is excluded: it starts an election without a pre-vote, and its target
+/// has the leader's whole log, so it knows the sender.
 const OF_THE_LOG: [&str; 4] = [
     "/wherry.v1.Servers/Append",
     "/wherry.v1.Servers/Vote",
@@ -25,7 +25,7 @@ const OF_THE_LOG: [&str; 4] = [
     "/wherry.v1.Servers/Canvass",
 ];
 
-/// Is a server heard here whose certificate holds? `call`: the path of what it asks for.
+/// Checks whether server `id`, whose certificate is valid, may call the gRPC method `call`.
 pub fn hears(state: &State, id: ServerId, call: &str) -> Result<(), Status> {
     let subject = Subject::Server(id);
     if state.is_member(id) {
@@ -38,7 +38,7 @@ pub fn hears(state: &State, id: ServerId, call: &str) -> Result<(), Status> {
     }
     match OF_THE_LOG.contains(&call) {
         true => Ok(()),
-        // It may have joined a moment ago: asked again, this one knows it, or somebody else leads.
+        // The sender may have just joined. On retry this server will know it, or another server will be the leader.
         false => Err(not_leading(&format!("{subject} is not known here: it was removed, or this server is behind"))),
     }
 }

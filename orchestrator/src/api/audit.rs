@@ -1,4 +1,4 @@
-//! The audit for operators: who changed what, which secrets went to whom, what was refused.
+//! The audit log API: who changed what, which nodes received which secrets, and which calls were denied.
 
 use proto::limits::{AUDIT_ANSWER_MAX, AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT};
 use proto::v1;
@@ -18,7 +18,7 @@ impl Api {
         };
         let wanted = audit.after(request.after.unwrap_or(0)).filter(|record| wants(request, record));
         let records: Vec<_> = match request.after {
-            // Who goes on behind a number goes through all of them, in order.
+            // When paging with `after`, return the oldest records first so that none is skipped.
             Some(_) => wanted.take(max).map(|record| view(record)).collect(),
             None => {
                 let all: Vec<_> = wanted.collect();
@@ -48,7 +48,7 @@ fn wants(request: &v1::GetAuditRequest, record: &AuditRecord) -> bool {
         && (request.who.is_empty() || is_of(&record.by.who, &request.who))
 }
 
-/// `operator/alice` is asked for as such, or as `alice`.
+/// Both `operator/alice` and `alice` match the caller `operator/alice`.
 fn is_of(who: &str, name: &str) -> bool {
     who == name || who.split_once('/').is_some_and(|(_, short)| short == name)
 }

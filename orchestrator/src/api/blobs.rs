@@ -1,4 +1,4 @@
-//! Content of configs and secrets: sealed before it is proposed.
+//! Uploads of config and secret contents. Secrets are encrypted before they are proposed to Raft.
 
 use proto::convert::enumerated;
 use proto::limits::BLOB_MAX_BYTES;
@@ -13,7 +13,7 @@ use crate::engine::reconcile::BLOB_KEPT_MS;
 use crate::engine::{Command, State};
 use crate::pki::seal::SealError;
 
-/// This server lacks a key that the cluster uses; it is fetched meanwhile.
+/// Retryable: this server lacks the current sealing key and is fetching it in the background.
 fn unsealed(error: &SealError) -> Status {
     Status::unavailable(error.to_string())
 }
@@ -21,7 +21,7 @@ fn unsealed(error: &SealError) -> Status {
 // === impl Api ===
 
 impl Api {
-    /// Stores content that is not there yet, or that would be reaped before it is named.
+    /// Stores a blob if it is new, or so old that it could be garbage-collected before a spec references it.
     pub(super) async fn store_blob(
         &self,
         call: &CallContext,
@@ -50,7 +50,7 @@ impl Api {
                 })
             };
             match self.change(call, request.request, seal(&state)?).await {
-                // The key was replaced between the sealing and the log. The same request would be answered with the same.
+                // The key was rotated meanwhile. Retry without the request id, which would replay the rejection.
                 Err(status) if status.code() == Code::Aborted => {
                     self.change(call, None, seal(&self.present())?).await?;
                 }

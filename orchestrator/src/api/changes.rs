@@ -1,4 +1,4 @@
-//! Changes that operators ask for: read, admit, propose, answer.
+//! Handlers for apply, delete and scale, which each propose one command, and for `ctl why`.
 
 use proto::convert::{ConvertError, parsed, required};
 use proto::id::{ServiceKey, Slot};
@@ -25,14 +25,14 @@ pub(super) fn changed(outcome: &Outcome) -> Result<v1::ChangeResponse, Status> {
     }
 }
 
-/// The command that a request to apply stands for, for a State of this version.
+/// Converts an apply request into a command for the given State version.
 pub(super) fn put_project(request: v1::ApplyProjectRequest, version: u32) -> Result<Command, Status> {
     let spec: ProjectSpec = required("project", request.project).map_err(invalid)?;
     let spec = spec.for_version(version);
     Ok(Command::PutProject { spec: Box::new(spec), expected_release: request.expected_release, prune: request.prune })
 }
 
-/// What an applied project is answered with.
+/// Converts the outcome of an apply into its response.
 pub(super) fn applied(outcome: Outcome) -> Result<v1::ApplyProjectResponse, Status> {
     match outcome {
         Outcome::Project { revision, release, changed, services, notices } => Ok(v1::ApplyProjectResponse {

@@ -1,7 +1,7 @@
-//! What of a service's spec changes, by the manifest's words.
+//! Diffs two service specs and names the changed fields by their Compose keys.
 //!
-//! Walks the spec as it is written out, so that a field added tomorrow shows up without a line here: by its own name until
-//! it has the manifest's. Values that may be secrets are not told. Called by `plan`.
+//! Walks the serialized spec, so a new field shows up automatically, under its own name until it is added to `WORDS`.
+//! Values that may be secrets are hidden. Called by `plan`.
 
 use proto::spec::{PlacementSpec, UpdateSpec};
 use proto::v1;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use crate::engine::model::Service;
 use crate::engine::words::span;
 
-/// The spec's path up to a dot or its end, and the manifest's.
+/// Maps path prefixes in the spec to Compose keys.
 const WORDS: [(&str, &str); 33] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
@@ -48,18 +48,18 @@ const WORDS: [(&str, &str); 33] = [
     ("named_volumes", "volumes"),
 ];
 
-/// Parts of a variable's name that say its value is nobody's business.
+/// An environment variable's value is hidden if its name contains one of these.
 const SECRET_WORDS: [&str; 10] =
     ["PASS", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "PRIVATE", "AUTH", "SALT", "DSN", "COOKIE"];
 
-/// What differs, in order of the manifest's words. No `before`: all that the new one sets.
+/// The changed fields, sorted by spec path. Without `before`, every field that `after` sets.
 pub(super) fn between(before: Option<&Service>, after: &Service) -> Vec<v1::FieldChange> {
     let old = before.map(fields).unwrap_or_default();
     let new = fields(after);
     let mut names: Vec<&String> = old.keys().chain(new.keys()).collect();
     names.sort();
     names.dedup();
-    // Another name says it already.
+    // A changed image name implies changed content; do not report both.
     if old.get("container.image") != new.get("container.image") {
         names.retain(|name| *name != "container.image_id");
     }
@@ -76,11 +76,11 @@ fn change(name: &str, old: Option<&Value>, new: Option<&Value>) -> Option<v1::Fi
     Some(v1::FieldChange { field, before: shown(before), after: shown(after), hidden })
 }
 
-/// The leaves of a spec by their paths; what is as if it were not written is left out.
+/// Flattens a spec into leaf values by path, omitting nulls and empty lists.
 fn fields(service: &Service) -> BTreeMap<String, Value> {
     let mut all = BTreeMap::new();
     let mut spec = written(&*service.spec);
-    // A block that is not written out has its defaults: the one setting that changes is to be told, not all of them.
+    // Fill in omitted blocks with their defaults, so that changing one setting does not report the whole block.
     for (name, default) in [
         ("update", written(&UpdateSpec::default())),
         ("rollback", written(&UpdateSpec::default())),
@@ -94,7 +94,7 @@ fn fields(service: &Service) -> BTreeMap<String, Value> {
         files.into_iter().for_each(|file| insert_file(file, &mut all));
     }
     flatten("", Value::Object(spec), &mut all);
-    // By its registry's digest or by its own id: one image either way.
+    // Registry digest and local id both identify the image content; report them as one field.
     if let Some(digest) = all.remove("container.image_digest") {
         all.insert("container.image_id".to_owned(), digest);
     }
@@ -111,7 +111,7 @@ fn written(value: &impl serde::Serialize) -> Map<String, Value> {
     }
 }
 
-/// `configs.NAME` or `secrets.NAME`, with the digest apart: it stands for a content that is not to be told.
+/// Inserts a file mount as `configs.NAME` or `secrets.NAME`. The digest gets its own entry so that it can be hidden.
 fn insert_file(file: Value, all: &mut BTreeMap<String, Value>) {
     let Value::Object(mut file) = file else { return };
     let mut text = |key: &str| file.remove(key).and_then(|v| v.as_str().map(str::to_owned)).unwrap_or_default();
@@ -139,12 +139,12 @@ fn flatten(path: &str, value: Value, all: &mut BTreeMap<String, Value>) {
     }
 }
 
-/// What is shown whole.
+/// Whether the object at `path` is shown as one value instead of being flattened.
 fn is_leaf(path: &str) -> bool {
     matches!(path, "health.check.probe" | "restart") || path.starts_with("depends_on.")
 }
 
-/// The manifest's word for a path: that of the longest beginning that has one.
+/// Translates a spec path to its Compose key, by the longest matching prefix in `WORDS`.
 fn in_manifest(path: &str) -> String {
     let rest_of = |from: &str| path.strip_prefix(from).filter(|rest| rest.is_empty() || rest.starts_with('.'));
     let known = WORDS.iter().filter_map(|(from, to)| Some((from.len(), to, rest_of(from)?)));
@@ -152,12 +152,12 @@ fn in_manifest(path: &str) -> String {
     plain(format!("{to}{rest}").trim_start_matches('.'))
 }
 
-/// Our units belong to our values, not to the manifest's words.
+/// Strips unit suffixes such as `_ms`, which Compose keys do not have.
 fn plain(path: &str) -> String {
     path.strip_suffix("_ms").or(path.strip_suffix("_millis")).or(path.strip_suffix("_bytes")).unwrap_or(path).to_owned()
 }
 
-/// Both values in words; of two lists only what differs.
+/// Formats the old and new values; for unordered lists, only the items that differ.
 fn texts(path: &str, old: Option<&Value>, new: Option<&Value>) -> (Option<String>, Option<String>) {
     let is_ordered = path.ends_with(".command") || path.ends_with(".entrypoint");
     if let (Some(Value::Array(old)), Some(Value::Array(new))) = (old, new)
@@ -210,7 +210,7 @@ fn in_unit(path: &str, number: Option<u64>) -> Option<String> {
     None
 }
 
-/// `8080:80/tcp`, `data:/data`, or each setting with its name.
+/// Formats a port as `8080:80/tcp`, a mount as `data:/data`, and anything else as `key=value` pairs.
 fn object(path: &str, map: &Map<String, Value>) -> String {
     let get = |key: &str| map.get(key).filter(|v| !v.is_null()).map(|v| text(key, v));
     match path {
@@ -242,7 +242,7 @@ fn object(path: &str, map: &Map<String, Value>) -> String {
     }
 }
 
-/// `{"volume": {"name": "data"}}` is `data`, `"anonymous"` itself.
+/// Formats a mount source: `{"volume": {"name": "data"}}` becomes `data`; a plain string is unchanged.
 fn source(value: Option<&Value>) -> String {
     match value {
         Some(Value::Object(map)) => {
@@ -254,7 +254,7 @@ fn source(value: Option<&Value>) -> String {
     }
 }
 
-/// May the value be a secret, by what it is, how its variable is called, or what it looks like?
+/// Whether a value may be secret: file content, a variable with a sensitive name, or a URL with a password.
 fn is_secret(path: &str, before: Option<&str>, after: Option<&str>) -> bool {
     let is_content = path.ends_with(".content") && (path.starts_with("secrets.") || path.starts_with("configs."));
     let name = path.strip_prefix("container.environment.").map(str::to_ascii_uppercase);
@@ -262,7 +262,7 @@ fn is_secret(path: &str, before: Option<&str>, after: Option<&str>) -> bool {
     is_content || by_name || [before, after].into_iter().flatten().any(has_credentials)
 }
 
-/// `postgres://user:password@host`.
+/// Detects URLs such as `postgres://user:password@host`.
 fn has_credentials(text: &str) -> bool {
     text.split("://").skip(1).any(|rest| {
         let authority = rest.split(['/', '?', ' ', '"']).next().unwrap_or_default();

@@ -1,7 +1,6 @@
-//! What happened, as it happens: every event once, in order, from any number on; what a reader is too slow for is counted.
+//! The `WatchEvents` stream: cluster events in order, starting after any event number.
 //!
-//! Flow: the ring in State is read from the last number told; the reader's pace is the stream's. Guarantees: no event is told
-//! twice; none is left out without its being counted. Called by the operators' door.
+//! Reads the ring buffer in State at the client's pace. No event is sent twice; evicted ones are counted as missed.
 
 use proto::id::ProjectName;
 use proto::v1;
@@ -15,7 +14,7 @@ use crate::engine::model::Event;
 
 /// Events in one message at most.
 const BATCH_MAX: usize = 500;
-/// A reader to whom nothing is of interest is told how far this is after so many events.
+/// After this many filtered-out events, an empty batch tells the client the current position.
 const PROGRESS_EVERY: u64 = 1_000;
 
 // === impl Api ===
@@ -36,7 +35,6 @@ impl Api {
     }
 }
 
-/// What a reader wants to hear of.
 struct Filter {
     project: Option<ProjectName>,
     subject: String,
@@ -60,7 +58,7 @@ impl Filter {
     }
 }
 
-/// Is the subject the thing or a part of it? The project in front may be left out.
+/// Whether `subject` is the object `name` or a child of it. `name` may omit the project prefix.
 fn about(subject: &str, name: &str) -> bool {
     is_part(subject, name) || subject.split_once('/').is_some_and(|(_, service)| is_part(service, name))
 }
@@ -72,11 +70,11 @@ fn is_part(subject: &str, name: &str) -> bool {
 struct Reader {
     request: v1::WatchEventsRequest,
     filter: Filter,
-    /// The number of the last event that was looked at; `None`: it begins with what is kept.
+    /// Number of the last event examined; `None` starts at the oldest retained event.
     last_sent: Option<u64>,
-    /// How far it was last told that this is.
+    /// The position last reported to the client.
     looked_until: u64,
-    /// How many events there were when it began.
+    /// The total event count when the stream was opened.
     began_with: u64,
 }
 
@@ -87,7 +85,7 @@ impl Reader {
         let mut states = api.state.clone();
         let mut skip = None;
         loop {
-            // Read anew before each message: a slow reader is behind the ring, not behind a queue.
+            // Re-read State for each batch, so that nothing queues up for a slow client.
             let state = states.borrow_and_update().clone();
             let skipped = *skip.get_or_insert_with(|| self.to_skip(&state));
             let (mut batch, is_last) = self.batch(&state, skipped);
@@ -114,7 +112,7 @@ impl Reader {
         }
     }
 
-    /// Of the events that are kept and wanted, how many are too old for `tail`.
+    /// How many matching events to skip so that only the last `tail` remain.
     fn to_skip(&self, state: &State) -> usize {
         let Some(tail) = self.request.tail else { return 0 };
         let (_, kept) = state.events_after(self.last_sent.unwrap_or(0));
@@ -128,10 +126,10 @@ impl Reader {
         is_recent && self.filter.wants(event)
     }
 
-    /// The next events and whether these are all; `skip`: of those wanted so many are left out at the beginning.
+    /// Returns the next batch and whether it reaches the newest event. The first batch omits `skip` matching events.
     fn batch(&mut self, state: &State, skip: usize) -> (v1::EventBatch, bool) {
         let (missed, kept) = state.events_after(self.last_sent.unwrap_or(0));
-        // Who begins with what is kept has missed nothing.
+        // A client that gave no start position has missed nothing.
         let mut batch =
             v1::EventBatch { missed: if self.last_sent.is_some() { missed } else { 0 }, ..Default::default() };
         let mut skip = if self.last_sent == self.request.after { skip } else { 0 };
@@ -156,7 +154,6 @@ impl Reader {
     }
 }
 
-/// As it goes over the wire.
 pub(super) fn view(number: u64, event: &Event) -> v1::Event {
     v1::Event {
         revision: event.revision.0,

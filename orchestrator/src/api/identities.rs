@@ -1,4 +1,4 @@
-//! Join tokens and who joined: made, listed, revoked.
+//! Handlers that create, list and revoke join tokens, and list and revoke enrolled identities.
 
 use proto::identity::{OperatorRole, Subject};
 use proto::join_token::{JoinToken, TokenKind};
@@ -12,9 +12,9 @@ use crate::engine::Command;
 use crate::engine::model::{Grant, Identity, Token};
 use crate::enrolment::draw;
 
-/// Longest a token may be valid, in milliseconds: 30 days. It is a secret on its way between two hosts, not a key.
+/// Maximum token lifetime: 30 days. A token is a short-lived bootstrap secret, not a permanent credential.
 const VALID_MAX_MS: u64 = 30 * 86_400_000;
-/// Most who may join by one token.
+/// Maximum number of enrolments per token.
 const USES_MAX: u32 = 1_000;
 
 // === impl Api ===
@@ -50,7 +50,7 @@ impl Api {
 
     pub(super) fn tokens(&self) -> v1::GetTokensResponse {
         let (state, now) = (self.present(), self.clock.wall());
-        // What agents on servers' own hosts are offered is nobody's to use or revoke.
+        // Hide the internal tokens issued to agents on server hosts: operators neither use nor revoke them.
         let tokens = state.tokens().filter(|token| !matches!(token.grant, Grant::Node(_)));
         let tokens = tokens.map(|token| token_view(token, now)).collect();
         v1::GetTokensResponse { tokens, at_unix_ms: now.0, revision: state.revision().0 }

@@ -1,4 +1,4 @@
-//! What the names in a spec mean now: asked of the nodes that have the service, decided by `engine::images`.
+//! Resolves a spec's image tags to digests or ids. Queries the nodes; `engine::images` chooses among the answers.
 
 use futures_util::future::join_all;
 use proto::convert::required;
@@ -17,7 +17,7 @@ use crate::engine::state::IMAGES;
 /// Nodes asked about one service at most.
 const NODES_ASKED: usize = 8;
 
-/// One service's questions: they stand in this order.
+/// The nodes to query about one service's image, and the image it is pinned to now.
 struct ServiceQuestions<'a> {
     service: &'a ServiceName,
     container: &'a ContainerSpec,
@@ -44,7 +44,7 @@ impl Api {
         for (index, about) in asked.iter().enumerate() {
             for (first, node) in about.nodes.iter().enumerate() {
                 let mut all = about.questions(has_several_nodes);
-                // Any node gets the same answer from a registry.
+                // Only the first node queries the registry: all nodes would get the same answer.
                 all.retain(|question| first == 0 || !question.in_registry);
                 questions.entry(*node).or_default().extend(all.into_iter().map(|question| (index, question)));
             }
@@ -81,7 +81,7 @@ impl Api {
     }
 }
 
-/// Services whose image is not settled in the spec, with the nodes that can say.
+/// The services whose image the spec does not pin, each with the nodes to query.
 fn asked<'a>(state: &State, spec: &'a ProjectSpec) -> Vec<ServiceQuestions<'a>> {
     let up: BTreeSet<NodeId> = state.nodes().filter(|node| node.is_up()).map(|node| node.info.id).collect();
     let open = spec.services.iter().filter(|(_, service)| !service.container.has_fixed_image());
@@ -122,7 +122,7 @@ impl ServiceQuestions<'_> {
     }
 }
 
-/// Enters what a node answered.
+/// Adds a node's answer to the candidates.
 fn enter(found: &mut ImageCandidates, question: &v1::ImageQuestion, answer: v1::ImageAnswer) {
     if question.in_registry {
         found.in_registry = found.in_registry.take().or(Some(answer.digest).filter(|digest| !digest.is_empty()));

@@ -1,4 +1,4 @@
-//! The output of tasks, pushed by their agents: of one service as it comes, or of several, whole and in the order of its times.
+//! The `Logs` call: container output pushed by agents, merged by timestamp (or unmerged, for older clients).
 
 mod merge;
 mod reader;
@@ -25,7 +25,7 @@ use crate::switchboard::{Feed, Pushed, Switchboard};
 
 /// Tasks whose logs one request may follow.
 const TASKS_MAX: usize = 100;
-/// Bytes after which a message goes out although there is more to put into it.
+/// Buffered lines are flushed to the client once they reach this size.
 const MESSAGE_BYTES: usize = 64 * 1024;
 
 type Out = mpsc::Sender<Result<v1::LogChunk, Status>>;
@@ -43,7 +43,7 @@ impl Api {
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 
-    /// One service, as ctl of earlier releases asks.
+    /// Streams one service's logs in arrival order, for older versions of ctl.
     async fn open_as_it_comes(&self, request: v1::LogsRequest, sender: Out) -> Result<(), Status> {
         let key: ServiceKey =
             required("service", request.service).map_err(|e| Status::invalid_argument(e.to_string()))?;
@@ -146,17 +146,17 @@ impl Target {
     }
 }
 
-/// The tasks that targets mean, each once, in the order of their making.
+/// The tasks that match any of the targets, in creation order.
 fn wanted<'a>(state: &'a State, targets: &'a [Target]) -> impl Iterator<Item = &'a Arc<Task>> {
     let is_meant = |t: &Target, task: &Task| t.is_of(&task.service) && t.slot.is_none_or(|slot| slot == task.slot);
     state.tasks().filter(move |task| targets.iter().any(|target| is_meant(target, task)))
 }
 
-/// One merged stream.
+/// State of one `Logs` stream that merges several tasks' output.
 struct Reading {
     targets: Vec<Target>,
     query: v1::LogQuery,
-    /// How far who asks has read each task; those that are not among them came later.
+    /// The client's resume position per task. Tasks missing here were created after its previous request.
     positions: BTreeMap<TaskId, LogPosition>,
     resumes: bool,
     board: Switchboard,
@@ -167,7 +167,7 @@ struct Reading {
     events: mpsc::UnboundedSender<Event>,
     begun: Instant,
     answer: Out,
-    /// What goes out with the next message.
+    /// Lines buffered for the next message.
     waiting: Vec<v1::LogLines>,
     waiting_bytes: usize,
 }
@@ -181,7 +181,7 @@ impl Reading {
             Ok(()) => Ok(v1::LogChunk { complete: true, ..v1::LogChunk::default() }),
             Err(status) => Err(status),
         };
-        // Who asked may have gone.
+        // The client may have disconnected.
         let _ = self.answer.send(last).await;
     }
 
@@ -225,7 +225,7 @@ impl Reading {
         u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Begins to read tasks that are not read yet. Those that came later than the request are read from their beginning.
+    /// Starts a reader for each task that has none. Tasks created after the request are read from the beginning.
     fn open_new(&mut self, is_first: bool) -> Result<(), Status> {
         let now_ms = self.now_ms();
         let state = self.states.borrow_and_update().clone();
@@ -236,7 +236,7 @@ impl Reading {
             return Err(Status::not_found(format!("there is no {} any more", names.join(", "))));
         }
         for task in wanted(&state, &self.targets) {
-            // One that is only prepared has nothing to say before it takes another's place.
+            // A prepared replacement task has no output until it is started.
             if self.readers.contains_key(&task.id) || (!self.query.follow && task.is_prepared_only()) {
                 continue;
             }
@@ -255,7 +255,7 @@ impl Reading {
         Ok(())
     }
 
-    /// A service may wait for others, or for a node.
+    /// Tells the client about services that have no task yet, because they wait for a dependency or a node.
     fn tell_services_without_tasks(&mut self) {
         let state = self.states.borrow().clone();
         for service in state.services().filter(|s| self.targets.iter().any(|t| t.is_of(&s.key))) {
@@ -263,7 +263,7 @@ impl Reading {
                 let judged = explain::service(&state, service);
                 let why = if judged.reason.is_empty() { String::new() } else { format!(": {}", judged.reason) };
                 let (source, problem) = (service.key.to_string(), format!("it has no container{why}"));
-                // Beside others that have some, it is no failure.
+                // Only a failure if no other requested service has tasks either.
                 let is_failure = self.readers.is_empty();
                 self.waiting.push(v1::LogLines { source, problem, failure: is_failure, ..v1::LogLines::default() });
             }
@@ -280,7 +280,7 @@ impl Reading {
     }
 
     fn put(&mut self, lines: v1::LogLines) {
-        // Each piece of a container's output has its name with it.
+        // Each batch repeats the source name, so count that too.
         self.waiting_bytes += lines.data.len() + lines.source.len() + 16 * lines.lengths.len();
         self.waiting.push(lines);
     }

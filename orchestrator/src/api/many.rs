@@ -1,6 +1,6 @@
-//! Many changes over one stream: each as if its own call had been made, without what a call costs.
+//! `MakeChanges`: many changes over one stream, each handled like its unary call but without the per-call overhead.
 //!
-//! Never decides what a change means: that is its call's. What only the leader can answer goes the way of a whole call.
+//! Delegates to the unary handlers. A change that only the leader can answer is forwarded as a full call.
 
 use futures_util::{StreamExt, stream};
 use proto::limits::MESSAGE_MAX_BYTES;
@@ -17,7 +17,7 @@ use super::{Api, Flow, refusal};
 use crate::access::{CallContext, admit_part};
 use crate::forward::is_for_another;
 
-/// Changes of one stream that are under way at once: who has more waits for an answer.
+/// Maximum in-flight changes per stream; further ones wait.
 const UNDER_WAY: usize = 64;
 
 const APPLY_PROJECT: &str = "/wherry.v1.Control/ApplyProject";
@@ -29,8 +29,8 @@ const LABEL_NODE: &str = "/wherry.v1.Control/LabelNode";
 // === impl Api ===
 
 impl Api {
-    /// Answers each change in order. What cannot be read ends the stream. When the server is asked to stop it takes no more of
-    /// them, answers those that are under way, and says so.
+    /// Answers each change in order. An undecodable message ends the stream. On shutdown, stops reading, answers the
+    /// in-flight changes, and ends with UNAVAILABLE.
     pub(super) fn make_many(&self, request: Request<Streaming<v1::Change>>) -> Result<Flow<v1::ChangeAnswer>, Status> {
         let (api, stream_call) = (Arc::new(self.clone()), CallContext::of(request.extensions())?);
         let (stopping, stopped) = (self.stop.clone().cancelled_owned(), self.stop.clone());
@@ -62,7 +62,7 @@ impl Api {
         }
     }
 
-    /// By this server, which passes the command on if it does not lead.
+    /// Handles the change on this server; a follower forwards the resulting command to the leader.
     async fn make_here(&self, stream_call: &CallContext, change: Change) -> Result<Answer, Status> {
         match change {
             Change::ApplyProject(request) => {
@@ -88,7 +88,7 @@ impl Api {
         }
     }
 
-    /// As a stream_call call, which waits for a leader and finds it.
+    /// Sends the change as a unary call through the forwarding layer, which waits for a leader.
     async fn make_elsewhere(&self, stream_call: &CallContext, change: Change) -> Result<Answer, Status> {
         let control = ControlServer::new(self.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES);
         let mut leader = ControlClient::new(self.forward.layer(control));

@@ -1,7 +1,7 @@
-//! The operators' door: reads State, admits and proposes changes.
+//! The operator API (gRPC service `Control`): reads State, and validates and proposes changes.
 //!
-//! Never writes State but by proposing. Does not know the agents' door; streams from agents come by the switchboard.
-//! Who may call is `access`'s: each request comes in through its `admit`.
+//! Changes State only through Raft. Independent of `dispatcher`: streams from agents arrive through the switchboard.
+//! Every request is authorized by `access::admit`.
 
 mod audit;
 mod blobs;
@@ -45,7 +45,6 @@ use crate::switchboard::Switchboard;
 type Answer<T> = Result<Response<T>, Status>;
 type Flow<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// The operators' door.
 #[derive(Debug, Clone)]
 pub struct Api {
     raft: RaftHandle,
@@ -57,36 +56,35 @@ pub struct Api {
     place: ServerSelf,
     trouble: Trouble,
     views: views::Views,
-    /// The way to whichever server leads, for what a stream asks for.
+    /// Forwards changes from a `MakeChanges` stream to the leader.
     forward: Forward,
-    /// This server is asked to stop.
+    /// Cancelled on shutdown.
     stop: CancellationToken,
 }
 
-/// What a server says of itself.
+/// Facts about this server that the API reports to clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerSelf {
     /// A one-node cluster made by `ctl dev`.
     pub dev: bool,
-    /// `HOST:PORT` where operators and agents reach it; empty: it has no TCP doors.
+    /// Advertised `HOST:PORT` for operators and for agents; empty if the server does not listen on TCP.
     pub reached: [String; 2],
 }
 
-/// What is around the door: rooms that answers come from, and what all of a server's rooms share.
+/// The other server components that the API depends on.
 #[derive(Debug, Clone)]
 pub struct ApiContext {
-    /// The way to the agents' streams.
+    /// Routes log and image requests to agents.
     pub switchboard: Switchboard,
-    /// What opens and seals secrets.
     pub sealer: Arc<Sealer>,
-    /// The cluster's authority, once it is founded.
+    /// The cluster's certificate authority, once it exists.
     pub authority: AuthorityWatch,
     pub clock: Arc<dyn Clock>,
-    /// What keeps a rotation of the sealing key from going on.
+    /// The error currently blocking a sealing key rotation, if any.
     pub trouble: Trouble,
-    /// The way to whichever server leads.
+    /// Forwards calls to the leader.
     pub forward: Forward,
-    /// This server is asked to stop.
+    /// Cancelled on shutdown.
     pub stop: CancellationToken,
 }
 
@@ -110,7 +108,7 @@ impl Api {
         self.state.borrow().clone()
     }
 
-    /// Proposes a change for somebody and refuses with its rejection. Both are in the audit.
+    /// Proposes a command for the caller and turns a rejection into an error. Either result is audited.
     async fn change(
         &self,
         call: &CallContext,
@@ -121,7 +119,7 @@ impl Api {
         became(self.raft.propose_by(call.asker(), request, command).await)
     }
 
-    /// The same, also while another server leads: for calls that are answered with the outcome alone.
+    /// Like `change`, but also works on a follower. For calls whose response needs only the command's outcome.
     async fn change_anywhere(
         &self,
         call: &CallContext,

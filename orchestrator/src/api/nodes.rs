@@ -1,4 +1,4 @@
-//! Nodes: the labels that operators give them, and that one is removed.
+//! Handlers that label and remove nodes.
 
 use proto::id::NodeId;
 use proto::revision::Revision;
@@ -18,7 +18,7 @@ impl Api {
         request: v1::LabelNodeRequest,
     ) -> Result<v1::ChangeResponse, Status> {
         if id(&request.node).is_none() {
-            // A name is looked up in no older State than was told before.
+            // Resolve the hostname in an up-to-date State, not in one older than the client has already seen.
             self.read_barrier().await?;
         }
         let command = Command::LabelNode {
@@ -46,12 +46,12 @@ impl Api {
     }
 }
 
-/// What is written as an id, with all its digits.
+/// Parses a node id, but only if it is written with all its digits.
 fn id(text: &str) -> Option<NodeId> {
     text.parse::<NodeId>().ok().filter(|id| id.to_string().eq_ignore_ascii_case(text))
 }
 
-/// A node by its id, or its host's name if it is the only one of that name.
+/// Finds a node by id, or by hostname if that is unique.
 fn named(state: &State, text: &str) -> Result<NodeId, Status> {
     let id = id(text);
     if let Some(known) = id.filter(|id| state.node(*id).is_some()) {
@@ -60,7 +60,7 @@ fn named(state: &State, text: &str) -> Result<NodeId, Status> {
     let found: Vec<NodeId> = state.nodes().filter(|n| n.info.hostname == text).map(|n| n.info.id).collect();
     match (found.as_slice(), id) {
         ([id], _) => Ok(*id),
-        // The engine's refusal: it is in the audit.
+        // Let the engine reject the unknown id, so that the attempt is audited.
         ([], Some(id)) => Ok(id),
         ([], None) => Err(Status::not_found(format!("there is no node `{text}`; `ctl get nodes` shows them"))),
         (several, _) => {

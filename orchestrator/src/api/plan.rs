@@ -1,6 +1,6 @@
-//! What an apply would do: the engine's preview of it, as an answer.
+//! `PlanProject`: a dry run of an apply, computed by the engine's `preview`.
 //!
-//! Never proposes; any server answers from its own State, also while nobody leads.
+//! Reads only this server's State and never proposes.
 
 use proto::id::{BlobDigest, ProjectName, ServiceKey, ServiceName};
 use proto::spec::{FileMount, ProjectSpec};
@@ -20,7 +20,7 @@ use crate::engine::{Command, Outcome, State};
 // === impl Api ===
 
 impl Api {
-    /// Foresees an apply. It looks at every task in many rounds: not on a thread that others wait for.
+    /// Simulates an apply on a blocking thread, because it scans every task over many reconcile rounds.
     pub(super) async fn plan(&self, request: v1::ApplyProjectRequest) -> Result<v1::PlanProjectResponse, Status> {
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
@@ -39,7 +39,7 @@ impl Api {
     }
 }
 
-/// The content an apply would have uploaded first; what it is does not matter here.
+/// Empty stand-ins for the blobs that a real apply would upload first.
 fn uploads(state: &State, spec: &ProjectSpec) -> Vec<Command> {
     let files = spec.services.values().flat_map(|s| s.container.files.iter());
     let absent: BTreeMap<&BlobDigest, &FileMount> =
@@ -88,7 +88,7 @@ fn unplaced(preview: &Preview, project: &ProjectName) -> Vec<v1::UnplacedSlot> {
     let mut judged: BTreeMap<&ServiceName, NoNode> = BTreeMap::new();
     for unplaced in preview.unplaced.iter().filter(|u| u.service.project == *project) {
         let Some(service) = preview.end.service(&unplaced.service) else { continue };
-        // All slots of a service are refused alike: judged once.
+        // All slots of a service are unschedulable for the same reason, so compute it once.
         let none =
             judged.entry(&unplaced.service.service).or_insert_with(|| NoNode::judge(&preview.end, service, None));
         slots.push(v1::UnplacedSlot {
@@ -127,7 +127,7 @@ fn differences(state: &State, preview: &Preview, project: &ProjectName) -> Vec<v
     all
 }
 
-/// People know nodes by their host names.
+/// Replaces node ids in `text` with hostnames, which users know better.
 fn with_host_names(state: &State, text: String) -> String {
     state.nodes().fold(text, |text, node| text.replace(&node.info.id.to_string(), &node.info.hostname))
 }

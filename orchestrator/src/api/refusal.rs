@@ -1,4 +1,4 @@
-//! Rejections and failed proposals as typed statuses: one table.
+//! Maps engine rejections and failed proposals to gRPC statuses.
 
 use prost::Message;
 use proto::v1;
@@ -12,7 +12,7 @@ use crate::raft::ProposeError;
 /// Trailer that carries an encoded `Refusal`.
 const TRAILER: &str = "wherry-refusal-bin";
 
-/// A command that was refused.
+/// The status for a command that the engine rejected.
 pub(super) fn rejected(rejection: &Rejection) -> Status {
     let code = match rejection {
         Rejection::Inadmissible(_) => Code::InvalidArgument,
@@ -49,7 +49,7 @@ pub(super) fn rejected(rejection: &Rejection) -> Status {
     status
 }
 
-/// One field that is wrong, found by a door.
+/// The status for an invalid request field found by a handler.
 pub(super) fn wrong_field(field: &str, message: &str, hint: &str) -> Status {
     let problem = FieldProblem { field: field.to_owned(), message: message.to_owned(), hint: hint.to_owned() };
     rejected(&Rejection::Inadmissible(vec![problem]))
@@ -65,7 +65,7 @@ fn attach(status: &mut Status, problems: &[FieldProblem]) {
     status.metadata_mut().insert_bin(TRAILER, MetadataValue::from_bytes(&refusal.encode_to_vec()));
 }
 
-/// A refusal as a message, for an answer that is one of many.
+/// Converts a status into a message, so that one change can fail without ending its stream.
 pub(super) fn to_message(status: &Status) -> v1::Refused {
     let refusal = status.metadata().get_bin(TRAILER).and_then(|encoded| encoded.to_bytes().ok());
     v1::Refused {
@@ -75,7 +75,7 @@ pub(super) fn to_message(status: &Status) -> v1::Refused {
     }
 }
 
-/// A command without an outcome.
+/// The status for a proposal that failed or whose outcome is unknown.
 pub(super) fn not_proposed(error: &ProposeError) -> Status {
     if matches!(error, ProposeError::NotLeader { .. }) {
         return crate::forward::not_leading(error);

@@ -1,4 +1,4 @@
-//! Rollouts for operators: progress, history, and the hand on the lever.
+//! Rollout handlers: progress, history, and pause, resume and undo.
 
 use proto::convert::required;
 use proto::id::ServiceKey;
@@ -47,7 +47,7 @@ impl Api {
     }
 }
 
-/// Releases in which the service was another than before.
+/// The releases that changed this service's spec.
 fn releases(project: &Project, service: &Service) -> Vec<v1::Release> {
     let name = &service.key.service;
     let mut before: Option<&ServiceSpec> = None;
@@ -96,7 +96,7 @@ fn origin_words(origin: &Origin) -> String {
     }
 }
 
-/// A service's last change.
+/// The API view of a service's latest rollout.
 pub(super) fn view(state: &State, service: &Service) -> Option<v1::Rollout> {
     let rollout = service.rollout.as_ref()?;
     let back = rollout.back.as_ref();

@@ -1,4 +1,4 @@
-//! The sealing key: has another take its place, and says how far that is.
+//! `RotateSealingKey`: starts a rotation of the key that encrypts secrets, or reports its progress.
 
 use proto::id::ServerId;
 use proto::v1;
@@ -15,7 +15,6 @@ use crate::membership::view;
 // === impl Api ===
 
 impl Api {
-    /// Begins a rotation, or tells of one.
     pub(super) async fn rotate_key(
         &self,
         call: &CallContext,
@@ -28,7 +27,7 @@ impl Api {
         let state = self.present();
         if request.number == 0 {
             let to = match &state.sealing().rotation {
-                // Asked for again, it changes nothing; that it was asked for is in the audit.
+                // A rotation is already running: the command changes nothing, but the request is audited.
                 Some(rotation) if !rotation.to.is_empty() => rotation.to.clone(),
                 _ => {
                     let drawn = self.sealer.draw(|id| state.sealing().is_retired(id));
@@ -51,7 +50,7 @@ impl Api {
     }
 }
 
-/// The servers give the old key up.
+/// The phase in which the servers delete the old key.
 const FORGETTING: &str = "forgetting";
 const DONE: &str = "done";
 
@@ -67,7 +66,7 @@ fn rotation_view(state: &State, seen: &View, number: u64) -> v1::RotateSealingKe
         ..v1::RotateSealingKeyResponse::default()
     };
     match &sealing.rotation {
-        // A later one: this one is over.
+        // A later rotation exists, so the requested one is done.
         _ if number < sealing.rotations => {}
         Some(rotation) => {
             answer.phase = rotation.phase.as_str().to_owned();
@@ -80,7 +79,7 @@ fn rotation_view(state: &State, seen: &View, number: u64) -> v1::RotateSealingKe
         None => {
             let old = sealing.retired.last().map(String::as_str).unwrap_or_default();
             answer.waits_for = waits(&mut state.holding(old));
-            // One that is away gives it up when it comes back: nobody has to wait for that.
+            // Do not wait for an unreachable server: it deletes the old key when it returns.
             if answer.waits_for.iter().any(|server| !server.away) {
                 FORGETTING.clone_into(&mut answer.phase);
             }

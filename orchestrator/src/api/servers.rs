@@ -1,4 +1,4 @@
-//! Servers: what may be lost now, and which of them vote.
+//! Handlers that list, promote and remove servers, and report the cluster's failure tolerance.
 
 use proto::id::ServerId;
 use proto::v1;
@@ -13,7 +13,7 @@ use crate::forward::not_leading;
 use crate::membership::rules::{Member, VOTERS_MAX, View};
 use crate::membership::{view, view_within};
 
-/// Several heartbeats: within it every follower that is there answers.
+/// Several heartbeat intervals: every live follower responds within this time.
 const COUNTED_AFTER: Duration = Duration::from_millis(700);
 
 /// One line of `ctl get servers`.
@@ -47,7 +47,7 @@ fn state_of(member: Option<&Member>, leads: bool) -> &'static str {
     }
 }
 
-/// What may be lost now.
+/// Describes how many voters can fail before the cluster loses quorum.
 fn safety(view: &View) -> String {
     let voters = view.voters();
     let answering = view.answering(&voters);
@@ -99,7 +99,7 @@ impl Api {
         servers
     }
 
-    /// Lets a server vote, in the place of another where the number would be even or too large.
+    /// Makes a server a voter. Demotes another voter if the count would become even or too large.
     pub(super) async fn promote(
         &self,
         call: &CallContext,
@@ -133,13 +133,13 @@ impl Api {
         changes::changed(&chosen)
     }
 
-    /// Removes a server, if those that stay can decide. This one hands leadership over first; the next leader does it.
+    /// Removes a server if the rest keep a quorum. A leader asked to remove itself hands over to a successor first.
     pub(super) async fn dismiss(
         &self,
         call: &CallContext,
         request: v1::RemoveServerRequest,
     ) -> Result<v1::ChangeResponse, Status> {
-        // One that was lost a moment ago must not be counted on: who is has answered since this was asked.
+        // Count only voters that responded after this request arrived, in case one has just failed.
         tokio::time::sleep(COUNTED_AFTER).await;
         let (state, _) = self.seen_by_leader()?;
         let seen = view_within(&self.raft, &state, COUNTED_AFTER);
@@ -182,7 +182,7 @@ fn not_now(why: &str) -> Status {
     Status::failed_precondition(why)
 }
 
-/// A server by its id, its host's name, or the beginning of its id if it is the only one.
+/// Finds the one server that matches `text` by id, hostname or id prefix.
 fn named(state: &State, text: &str) -> Result<ServerId, Status> {
     let fits = |server: &&std::sync::Arc<crate::engine::model::Server>| {
         let id = server.info.id.to_string();

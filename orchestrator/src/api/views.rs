@@ -1,7 +1,6 @@
-//! What is said of services, worked out once for each revision of State: every operator who watches is told the same.
+//! Caches each service's API view per State revision, shared by all watchers.
 //!
-//! A judgement asks placement about empty slots, so that each of many watchers would ask it anew at each change.
-//! Never decides. Called by `snapshot`.
+//! Computing a view runs placement for empty slots, too costly to repeat for every watcher. Called by `snapshot`.
 
 use proto::id::ServiceKey;
 use proto::revision::{Epoch, Revision};
@@ -12,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::engine::State;
 use crate::engine::model::Service;
 
-/// What was said of the newest revision that somebody asked for.
+/// The cached views of the newest revision requested so far.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Views {
     last: Arc<Mutex<StatusText>>,
@@ -27,7 +26,7 @@ struct StatusText {
 // === impl Views ===
 
 impl Views {
-    /// What `view` says of a service, or said before of this State.
+    /// Returns the cached view for this revision, or computes it with `view`.
     pub(super) fn service(
         &self,
         state: &State,
@@ -35,7 +34,7 @@ impl Views {
         view: impl FnOnce(&State, &Service) -> v1::Service,
     ) -> Arc<v1::Service> {
         let of = Some((state.epoch(), state.revision()));
-        // Nothing is half done when a thread panics: what is there was said of this revision.
+        // Poisoning is harmless: a panic cannot leave the cache inconsistent.
         let mut said = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if said.of > of {
             return Arc::new(view(state, service));

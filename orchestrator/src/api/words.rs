@@ -1,4 +1,4 @@
-//! This server about itself.
+//! `GetVersion`: this server's version, role and address ranges.
 
 use proto::v1;
 

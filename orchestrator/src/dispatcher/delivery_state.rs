@@ -1,6 +1,6 @@
-//! What one session's agent was told last, and whether it has it.
+//! Tracks the assignment set and endpoint table last sent to an agent, and whether the agent has applied them.
 //!
-//! Pure: says what is to be sent, never sends. Called by the session and by the simulator.
+//! Pure: decides what to send but does no I/O. Called by the session and by the simulator.
 
 use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
@@ -8,24 +8,22 @@ use proto::revision::{Epoch, Revision};
 
 use crate::engine::{State, endpoints};
 
-/// Heartbeats in a row that name something older than what was sent, after which it is sent again: it was lost on its
-/// way, or the agent could not keep it.
+/// Resend after this many consecutive heartbeats with an old revision: the update was lost or could not be stored.
 const BEHIND_MAX: u32 = 3;
 
-/// What an agent was told in its session.
 #[derive(Debug, Default)]
 pub struct DeliveryState {
     set: Option<AssignmentSet>,
     table: Option<(Epoch, Revision)>,
-    /// Heartbeats in a row that named an older set, and an older table: apart, because a table that changes every second
-    /// would otherwise put off for ever what became of a set.
+    /// Consecutive heartbeats that reported an old assignment set, and an old endpoint table. Counted separately, or a
+    /// table that changes every second would keep resetting the count for a lost set.
     behind: (u32, u32),
 }
 
 // === impl DeliveryState ===
 
 impl DeliveryState {
-    /// Is this set to be sent? Then it counts as sent. The revision alone is no news.
+    /// Returns true, and records the set as sent, if it differs from the last one in more than its revision.
     pub fn is_news(&mut self, set: &AssignmentSet) -> bool {
         let is_same = self.set.as_ref().is_some_and(|told| {
             let later = AssignmentSet { revision: set.revision, ..told.clone() };
@@ -38,18 +36,16 @@ impl DeliveryState {
         !is_same
     }
 
-    /// The table is sent.
     pub fn sent_table(&mut self, table: &EndpointTable) {
         self.table = Some((table.epoch, table.revision));
         self.behind.1 = 0;
     }
 
-    /// The table that was sent last.
     pub fn table(&self) -> Option<(Epoch, Revision)> {
         self.table
     }
 
-    /// A heartbeat says by what its agent goes. True: set and table are to be sent again.
+    /// Records the revisions from an agent's heartbeat. Returns true if the set and the table must be resent.
     pub fn beat(&mut self, assignments: Revision, endpoints: Revision) -> bool {
         let lacks_set = self.set.as_ref().is_some_and(|set| assignments < set.revision);
         let lacks_table = self.table.is_some_and(|(_, revision)| endpoints < revision);
@@ -63,7 +59,7 @@ impl DeliveryState {
     }
 }
 
-/// The table of a new State, if it says anything else than the one before: its revision is that of the last change.
+/// The new endpoint table, only if its content differs from `known`; so its revision is that of the last change.
 pub fn moved_table(known: &EndpointTable, state: &State) -> Option<EndpointTable> {
     let table = endpoints(state);
     (known.services != table.services || known.epoch != table.epoch).then_some(table)

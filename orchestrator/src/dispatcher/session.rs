@@ -1,4 +1,4 @@
-//! One agent's connection: hello, then its statuses in and its assignments and endpoints out, until it ends or is fenced.
+//! One agent's session: after the hello, receives statuses and sends assignments and endpoints until closed or fenced.
 
 use proto::convert::required;
 use proto::id::{NodeId, SessionId, TaskId};
@@ -24,10 +24,10 @@ use crate::enrolment;
 use crate::leader::LeaseEvent;
 use crate::raft::{Applied, ProposeError};
 
-/// Reports of one session that may wait for the log. An agent keeps one batch in flight, so more is a fault of its.
+/// Reports queued for Raft per session. An agent keeps one batch in flight, so an overflow means a faulty agent.
 const REPORTS_WAITING: usize = 16;
 
-/// What waits for the log: never a heartbeat, so that a slow disk is not taken for silence.
+/// An agent message queued for Raft. Heartbeats bypass the queue, so a slow disk cannot expire a node's lease.
 enum Report {
     Statuses(v1::StatusBatch),
     Conditions(v1::NodeConditions),
@@ -36,7 +36,7 @@ enum Report {
 
 type Outgoing = Pin<Box<dyn Stream<Item = Result<v1::ServerMessage, Status>> + Send>>;
 
-/// What one session's tasks share.
+/// State shared by the tokio tasks of one session.
 struct Session {
     door: Arc<Inner>,
     node: NodeId,
@@ -44,7 +44,7 @@ struct Session {
     sender: mpsc::Sender<v1::ServerMessage>,
     fence: CancellationToken,
     delivery: Mutex<DeliveryState>,
-    /// Its set may have moved, or what was told is to be told again.
+    /// Notified when the node's assignment set may have changed or must be resent.
     news: Arc<Notify>,
 }
 
@@ -127,11 +127,11 @@ impl Session {
     }
 
     fn delivery(&self) -> std::sync::MutexGuard<'_, DeliveryState> {
-        // Each method leaves it whole, so one that panicked elsewhere does no harm.
+        // Poisoning is harmless: every method leaves the value consistent.
         self.delivery.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends the assignment set and the endpoint table when they move; intermediate ones are dropped.
+    /// Sends the assignment set and the endpoint table when they change, skipping intermediate versions.
     async fn write_changes(self: Arc<Self>) {
         let mut tables = self.door.tables.clone();
         let mut servers = self.door.servers.clone();
@@ -144,7 +144,8 @@ impl Session {
                 () = self.sender.closed() => return,
                 () = self.news.notified() => {
                     let state = self.door.state.borrow().clone();
-                    // An earlier version did not keep all that agents say: they say it again to a set that lacks it.
+                    // Older State versions dropped some reported fields. Resend the set so the agent reports them
+                    // again.
                     if std::mem::replace(&mut version, state.version()) != state.version() {
                         *self.delivery() = DeliveryState::default();
                     }
@@ -153,7 +154,7 @@ impl Session {
                     }
                     let Some(set) = assignments(&state, self.node, self.id) else {
                         if state.was_node_removed(self.node) {
-                            // It is told why when it comes again.
+                            // The agent learns of the removal when it reconnects.
                             return self.fence.cancel();
                         }
                         continue;
@@ -176,7 +177,7 @@ impl Session {
         }
     }
 
-    /// Offers the agent of a server's own host a way to the other servers, once they can be reached.
+    /// Sends the agent on this host a join token, once servers have TCP addresses, so that it can fail over to them.
     async fn offer_token(self: Arc<Self>) {
         let mut states = self.door.state.clone();
         let is_possible = states.wait_for(|s| s.version() >= NODE_REMOVAL && !super::addresses(s).is_empty());
@@ -247,7 +248,7 @@ impl Session {
         reports.try_send(report).map_err(|_| "more reports at once than an agent sends")
     }
 
-    /// Logs reports in order. What cannot be understood ends the session; what cannot be logged is sent again by the agent.
+    /// Proposes reports in order. An invalid report ends the session; the agent resends those that fail to commit.
     async fn log_reports(self: Arc<Self>, mut reports: mpsc::Receiver<Report>) {
         while let Some(report) = reports.recv().await {
             let logged = match report {
@@ -276,7 +277,7 @@ impl Session {
         }
     }
 
-    /// Logs a batch and acknowledges it. Unlogged, it is not acknowledged, and the agent sends it again.
+    /// Commits a status batch and acknowledges it. On failure there is no acknowledgement, and the agent resends it.
     async fn take_statuses(&self, batch: v1::StatusBatch) -> Result<(), String> {
         let mut reports = Vec::with_capacity(batch.reports.len());
         for report in batch.reports {

@@ -1,12 +1,12 @@
-//! Which session of each node is the current one: a later one fences the earlier off.
+//! Tracks each node's current session. A new session fences the previous one.
 //!
-//! Pure: ends nothing itself, hands back what is to be fenced. Called by the dispatcher and by the simulator.
+//! Pure: returns the session to fence instead of ending it. Called by the dispatcher and by the simulator.
 
 use proto::id::{NodeId, SessionId};
 use proto::revision::Wall;
 use std::collections::BTreeMap;
 
-/// The current sessions; `F` is what reaches one, to end it for example.
+/// The current session of each node. `F` is a handle to a session, used for example to end it.
 #[derive(Debug)]
 pub struct Sessions<F> {
     last: u64,
@@ -16,8 +16,7 @@ pub struct Sessions<F> {
 // === impl Sessions ===
 
 impl<F> Sessions<F> {
-    /// A session for the node, later than all before, also than those before this server began; and what reaches
-    /// the node's earlier one.
+    /// Returns a new session id and the previous session's handle. Ids follow wall time, so they grow across restarts.
     pub fn begin(&mut self, node: NodeId, wall: Wall, fence: F) -> (SessionId, Option<F>) {
         self.last = (self.last + 1).max(wall.0);
         let session = SessionId(self.last);
@@ -25,12 +24,11 @@ impl<F> Sessions<F> {
         (session, earlier.map(|(_, fence)| fence))
     }
 
-    /// Is it the node's latest?
     pub fn is_current(&self, node: NodeId, session: SessionId) -> bool {
         self.by_node.get(&node).is_some_and(|(s, _)| *s == session)
     }
 
-    /// What reaches each of them, by node.
+    /// The handle of each node's current session.
     pub fn all(&self) -> impl Iterator<Item = (NodeId, &F)> {
         self.by_node.iter().map(|(node, (_, line))| (*node, line))
     }

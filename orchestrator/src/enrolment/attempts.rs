@@ -1,6 +1,6 @@
-//! How often an address may try to join. Pure: `now` is an argument.
+//! Rate-limits join attempts per IP address. Pure: `now` is an argument.
 //!
-//! Bounded in all: what strangers send does not grow memory.
+//! Memory use is bounded, whatever unauthenticated clients send.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,10 +8,10 @@ use std::net::IpAddr;
 /// Attempts of one address within `WINDOW_MS`: enough for a host's agents and for mistakes, too few to guess.
 pub const ATTEMPTS_MAX: u32 = 30;
 pub const WINDOW_MS: u64 = 60_000;
-/// Addresses that are remembered. When there are more, those of the window are refused together.
+/// Maximum addresses tracked. Further addresses are refused until the window ends.
 const ADDRESSES_MAX: usize = 4_096;
 
-/// Who tried how often since the window began.
+/// Join attempts per address in the current window.
 #[derive(Debug, Default)]
 pub struct Attempts {
     began_ms: u64,

@@ -1,7 +1,7 @@
-//! How a stranger becomes known: a certificate for a token, and a new one for an old one.
+//! The `Enrolment` service: exchanges a join token for a certificate, and renews certificates.
 //!
-//! Never lets what a stranger sends into the log before its token has held here; `state/apply/identity` decides again,
-//! so that a token cannot be used twice by racing. Whether a caller may call at all is `access`'s.
+//! The token is verified here first, so unauthenticated input never reaches the Raft log. `state/apply/identity` checks
+//! it again, so that racing requests cannot reuse it. Authorization of the calls is in `access`.
 
 mod attempts;
 mod offer;
@@ -30,14 +30,14 @@ pub use offer::{draw, offer};
 /// Bytes of an Ed25519 public key.
 const KEY_BYTES: usize = 32;
 
-/// The door for strangers.
+/// The only gRPC service that accepts callers without a certificate.
 #[derive(Debug, Clone)]
 pub struct EnrolmentService {
     raft: RaftHandle,
     authority: AuthorityWatch,
     sealer: Arc<Sealer>,
     clock: Arc<dyn Clock>,
-    /// Of the certificates it gives.
+    /// Lifetime of issued certificates.
     life: Duration,
     attempts: Arc<Mutex<Attempts>>,
 }
@@ -45,7 +45,7 @@ pub struct EnrolmentService {
 // === impl EnrolmentService ===
 
 impl EnrolmentService {
-    /// One for both doors: attempts are counted together.
+    /// Share one instance between both TCP listeners, so that they have one rate limit.
     pub fn new(
         raft: RaftHandle,
         authority: AuthorityWatch,
@@ -85,7 +85,7 @@ impl EnrolmentService {
         })
     }
 
-    /// A server opens what is sealed in the log; nobody else does.
+    /// The sealing keys for a joining server. Agents and operators never decrypt the log and get none.
     fn keys_for(&self, state: &State, subject: &Subject) -> Result<Vec<Vec<u8>>, Status> {
         match subject {
             Subject::Server(_) => {
@@ -108,7 +108,7 @@ impl EnrolmentService {
         if !proto::digest::same(token.hash.as_bytes(), hash.as_bytes()) {
             return Err(refused(&Rejection::WrongSecret(request.token)));
         }
-        // Judged on a copy, with this server's clock: what is refused does not reach the log.
+        // Dry-run on a copy of State with this server's clock, so that a rejected request never reaches the Raft log.
         let command =
             Command::Enrol { token: request.token, hash: hash.to_owned(), who, key: request.public_key.clone() };
         let stamped =

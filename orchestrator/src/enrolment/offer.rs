@@ -1,7 +1,6 @@
-//! The join token that an agent on a server's own host is offered: by it the other servers know its node, so that it goes to
-//! them when the server of its host is away.
+//! Issues a join token to the agent on a server's host, so that it can enrol and fail over to the other servers.
 //!
-//! Never offers one to anybody but who came by this host's socket: that is its caller's to see to.
+//! The caller must ensure that the agent connected through the local unix socket.
 
 use proto::id::NodeId;
 use proto::join_token::{JoinToken, SECRET_BYTES, TokenKind};
@@ -14,7 +13,7 @@ use crate::engine::{Command, Outcome};
 use crate::pki::certificates::AuthorityWatch;
 use crate::raft::{Applied, RaftHandle};
 
-/// How long it holds, in milliseconds.
+/// Lifetime of the token.
 const VALID_MS: u64 = 300_000;
 
 /// The id and the secret of a new join token.
@@ -25,7 +24,7 @@ pub fn draw() -> Result<(u64, [u8; SECRET_BYTES]), Status> {
     Ok((u64::from_be_bytes(id).max(1), secret))
 }
 
-/// A token for this node alone, and the servers that take it.
+/// Creates a single-use token for this node and returns it with the servers' addresses.
 pub async fn offer(
     raft: &RaftHandle,
     authority: &AuthorityWatch,

@@ -1,12 +1,12 @@
-//! Any server answers: calls that only the leader can answer are passed on to it, with who asks.
+//! Forwards leader-only calls to the leader along with the caller's identity, so that clients can use any server.
 //!
 //! # Guarantees
-//! A call with one message is sent again when the leader changes within it: changes carry a request id, so that they
-//! happen once. A stream ends with UNAVAILABLE when who answers it does not lead any more: the caller opens it again.
+//! A unary call is retried if the leader changes meanwhile; request ids keep changes from being applied twice. A stream
+//! ends with UNAVAILABLE when its server loses leadership, and the client reopens it.
 //!
 //! # Caveats
-//! Never looks into messages. Stands behind the gate: whoever comes here may make the call. It may wait for a leader here; if
-//! that is this server, the gate's question is asked once more, of the State that it leads with.
+//! Never decodes messages. Runs after `access::Gate`, so calls are already authorized. A call may wait here for a
+//! leader; if this server is elected, the call is authorized again against its up-to-date State.
 
 mod refusal;
 mod relay;
@@ -29,14 +29,14 @@ use crate::raft::{Leadership, Peers, RaftTerm};
 use refusal::is_not_leading;
 pub use refusal::{is_for_another, not_leading};
 
-/// How long a call looks for a leader.
+/// How long a call waits for a reachable leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(8);
-/// Before a call is passed on again.
+/// Delay between forwarding attempts.
 const AGAIN: Duration = Duration::from_millis(50);
-/// The call that is answered here if who asks wants it so.
+/// Answered locally if the client asks for a stale read.
 const GET_SNAPSHOT: &str = "/wherry.v1.Control/GetSnapshot";
 
-/// Passes calls on while this server does not lead.
+/// A tower layer that forwards calls to the leader while this server is a follower.
 #[derive(Debug, Clone)]
 pub struct Forward {
     leadership: watch::Receiver<Leadership>,
@@ -46,12 +46,11 @@ pub struct Forward {
 // === impl Forward ===
 
 impl Forward {
-    /// Between the servers of a cluster.
     pub fn new(leadership: watch::Receiver<Leadership>, peers: Arc<Peers>) -> Forward {
         Forward { leadership, peers }
     }
 
-    /// Who leads, once somebody does.
+    /// Waits until a leader is known, or fails at `end`.
     async fn leader(&self, end: Instant) -> Result<Leader, Status> {
         let mut leadership = self.leadership.clone();
         let known = leadership.wait_for(|l| l.leading().is_some() || l.leader().is_some_and(|p| !p.address.is_empty()));
@@ -91,7 +90,7 @@ impl<S> Layer<S> for Forward {
     }
 }
 
-/// A service whose calls may be answered elsewhere.
+/// A service wrapped by the `Forward` layer.
 #[derive(Debug, Clone)]
 pub struct Forwarding<S> {
     forward: Forward,
@@ -119,7 +118,7 @@ where
             GET_SNAPSHOT if request.headers().contains_key(proto::STALE) => CallRoute::Here,
             path => route(path),
         };
-        // The one that is ready answers; its clone takes its place.
+        // Use the instance that `poll_ready` was called on, and leave the clone in its place.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
         if route == CallRoute::Here {
@@ -131,7 +130,7 @@ where
             (CallRoute::Leader | CallRoute::Command, _) => {
                 Box::pin(once(forward, inner, request, route == CallRoute::Command))
             }
-            // Nothing is copied while there is nothing to pass on.
+            // This server is the leader, so the request needs no buffering.
             (_, Some(term)) => Box::pin(here(forward, inner, request, term)),
             (_, None) => Box::pin(stream(forward, inner, request, route)),
         }
@@ -152,7 +151,7 @@ where
     Ok(response.map(|body| RevocableBody::response(body, forward.no_longer(term))))
 }
 
-/// One message and one answer, by whoever leads.
+/// Runs a unary call on the leader, retrying across leader changes.
 async fn once<S>(
     forward: Forward,
     inner: S,
@@ -196,7 +195,7 @@ where
     }
 }
 
-/// One answer of this server, if who asks may still have it.
+/// Authorizes the call again and handles it on this server.
 async fn by_this<S>(inner: S, kept: &relay::BufferedRequest) -> Result<Response<Body>, S::Error>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone,
@@ -213,7 +212,7 @@ async fn ready<S: Service<Request<Body>>>(mut inner: S) -> Result<S, S::Error> {
     Ok(inner)
 }
 
-/// A stream, by whoever leads when it begins.
+/// Runs a streaming call on the current leader, without retries.
 async fn stream<S>(
     forward: Forward,
     inner: S,
@@ -290,7 +289,7 @@ mod tests {
         ([states.pop().map(Arc::new).expect("there are several"), revoked], certificate)
     }
 
-    /// The gate looked at it when it came, by what this server knew then.
+    /// The call was authorized on arrival, against a State that has since changed.
     #[tokio::test(start_paused = true)]
     async fn a_call_that_waited_for_a_leader_is_looked_at_again_by_the_one_that_this_server_became() {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());

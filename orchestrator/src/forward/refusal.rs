@@ -1,25 +1,25 @@
-//! The refusal by which a call goes on to the leader.
+//! The "not the leader" status, which makes the forwarding layer retry a call on the leader.
 
 use tonic::codegen::http::HeaderMap;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-/// Header of an answer that only says that this server does not lead.
+/// Response header that marks a "not the leader" error.
 const NOT_LEADING: &str = "wherry-not-leading";
 
-/// A refusal by which the call goes on to the leader.
+/// An UNAVAILABLE status that makes the forwarding layer retry the call on the leader.
 pub fn not_leading(why: &dyn std::fmt::Display) -> Status {
     let mut status = Status::unavailable(why.to_string());
     status.metadata_mut().insert(NOT_LEADING, MetadataValue::from_static("1"));
     status
 }
 
-/// Does a refusal only say that this server does not lead?
+/// Whether `status` was made by `not_leading`.
 pub fn is_for_another(status: &Status) -> bool {
     status.code() == Code::Unavailable && status.metadata().contains_key(NOT_LEADING)
 }
 
-/// The same of an answer as it is sent.
+/// Like `is_for_another`, for the headers of an HTTP response.
 pub(super) fn is_not_leading(headers: &HeaderMap) -> bool {
     let unavailable = (Code::Unavailable as i32).to_string();
     headers.contains_key(NOT_LEADING) && headers.get("grpc-status").is_some_and(|v| *v == *unavailable)

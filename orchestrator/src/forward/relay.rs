@@ -1,4 +1,4 @@
-//! A call on its way to another server: kept so that it can be sent again, or passed on as it flows.
+//! Sends a call to another server, either buffered so that it can be retried, or streamed.
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as _, Frame};
@@ -19,7 +19,7 @@ use crate::access::{CallContext, delegation};
 use crate::engine::model::Asker;
 use crate::raft::Peers;
 
-/// Streams that stand still while somebody reads slowly: each has a connection of its own, so that it holds up no other call.
+/// Streams that a slow reader can stall. Each gets its own connection so that it blocks no other call.
 const LOGS: [&str; 2] = ["/wherry.v1.Control/Logs", "/wherry.v1.Agents/PushLog"];
 /// Bytes before a gRPC message: a flag and its length.
 const FRAME_BYTES: usize = 5;
@@ -42,17 +42,17 @@ impl BufferedRequest {
         Ok(BufferedRequest { parts, call, body })
     }
 
-    /// To be answered here.
+    /// A copy of the request for the local handler.
     pub(super) fn again(&self) -> Request<Body> {
         Request::from_parts(self.parts.clone(), Body::new(BufferedBody::new(self.body.clone(), None)))
     }
 
-    /// May who asks still have it done?
+    /// Checks that the caller is still authorized.
     pub(super) fn still(&self) -> Result<(), Status> {
         self.call.still()
     }
 
-    /// To be answered by another server.
+    /// A copy of the request for another server, with headers that name the original caller.
     pub(super) fn for_another(&self) -> Request<Body> {
         addressed(self.again(), &self.call.for_servers())
     }
@@ -66,12 +66,12 @@ fn addressed(request: Request<Body>, asker: &Asker) -> Request<Body> {
     if let Some(path) = parts.uri.path_and_query() {
         uri = uri.path_and_query(path.clone());
     }
-    // Made of parts that were a URI before.
+    // Cannot fail: the parts come from a valid URI.
     parts.uri = uri.build().unwrap_or_default();
     Request::from_parts(parts, body)
 }
 
-/// Has another server answer; the answer has arrived whole when this returns.
+/// Forwards a unary call and buffers the whole response.
 pub(super) async fn ask(peers: &Peers, address: &str, request: Request<Body>) -> Result<Response<Body>, String> {
     let response = sent(peers.calls(address)?, request).await?;
     let (parts, body) = response.into_parts();
@@ -79,7 +79,7 @@ pub(super) async fn ask(peers: &Peers, address: &str, request: Request<Body>) ->
     Ok(Response::from_parts(parts, Body::new(BufferedBody::new(body, trailers))))
 }
 
-/// Has another server answer, piece by piece in both directions if the caller streams.
+/// Forwards a call and streams the response. The request is streamed too if `streams` is set.
 pub(super) async fn pass(
     peers: &Peers,
     address: &str,
@@ -103,7 +103,7 @@ async fn sent(mut channel: Channel, request: Request<Body>) -> Result<Response<B
     channel.call(request).await.map_err(|e| proto::peer::explain(&e))
 }
 
-/// All of a body, and its trailers.
+/// Reads a body of at most `max` bytes, and its trailers.
 async fn whole(mut body: Body, max: usize) -> Result<(Bytes, Option<HeaderMap>), Status> {
     let (mut bytes, mut trailers) = (BytesMut::new(), None);
     while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
@@ -118,7 +118,6 @@ async fn whole(mut body: Body, max: usize) -> Result<(Bytes, Option<HeaderMap>),
     Ok((bytes.freeze(), trailers))
 }
 
-/// A body that is there already.
 struct BufferedBody(VecDeque<Frame<Bytes>>);
 
 impl BufferedBody {
@@ -141,11 +140,11 @@ impl http_body::Body for BufferedBody {
     }
 }
 
-/// A stream of another server: when the way to it breaks, it ends as if that server had said so.
+/// A response stream from another server. A broken connection becomes an UNAVAILABLE status in the trailers.
 struct RelayedStream {
     inner: Body,
     is_over: bool,
-    /// Its connection lives as long as the stream.
+    /// Keeps the connection open for as long as the stream lives.
     _channel: Channel,
 }
 

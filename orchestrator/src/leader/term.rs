@@ -1,5 +1,4 @@
-//! What a leader decides in one round, apart from how it waits: whether its leases can be believed, what to propose, when
-//! to look again.
+//! The logic of one round of the leader's loop: update node leases, compute a plan, and choose when to wake next.
 //!
 //! Pure: `now` is an argument, nothing is sent. Called by `leader` and by the simulator.
 
@@ -14,36 +13,35 @@ pub const PAUSE_MS: u64 = 50;
 /// Longest sleep, in milliseconds: bounds what a missed wake-up could cost.
 pub const SLEEP_MAX_MS: u64 = 1_000;
 
-/// What a door tells about a node's connection.
+/// An event on an agent's connection, sent by the dispatcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaseEvent {
-    /// A heartbeat came.
+    /// A heartbeat arrived from the node.
     Heard(NodeId),
-    /// Its connection closed.
+    /// The node's connection closed.
     Closed(NodeId),
 }
 
-/// What a leader knows of nodes and of its own punctuality, from the begin of its term to the end.
+/// The leader's in-memory state for one term: node leases, and timestamps for detecting its own stalls.
 #[derive(Debug, Clone)]
 pub struct LeaderTerm {
     leases: Leases,
-    /// When the next round was to begin.
+    /// When the next round is due.
     expected: Time,
     /// When the last plan was made.
     proposed: Time,
 }
 
-/// What follows from one round.
 #[derive(Debug)]
 pub struct Round {
-    /// To be proposed, unless it is empty; what cannot be placed is in it either way.
+    /// The plan to propose, if not empty. Lists unschedulable slots in either case.
     pub plan: Plan,
-    /// Time until the next round when nothing happens and nothing is to be proposed, in milliseconds.
+    /// Time until the next round if the plan is empty and no event arrives.
     pub sleep_ms: u64,
 }
 
-/// What comes before any round: a State of an earlier version is raised to the newest that every server understands.
-/// This one, `own`, is believed now and not by what it said before it was upgraded.
+/// The command that raises State to the newest version all servers support, if it is older. For this server (`own`) the
+/// binary's version counts, because its entry in State may predate an upgrade.
 pub fn raised(state: &State, own: ServerId) -> Option<Command> {
     let others = state.servers().filter(|s| s.info.id != own).map(|s| s.info.understands);
     let to = others.min().unwrap_or(STATE_VERSION).min(STATE_VERSION);
@@ -54,12 +52,11 @@ pub fn raised(state: &State, own: ServerId) -> Option<Command> {
 // === impl LeaderTerm ===
 
 impl LeaderTerm {
-    /// A server leads from now on.
     pub fn begin(state: &State, now: Time) -> LeaderTerm {
         LeaderTerm { leases: Leases::new_term(state, now), expected: now, proposed: now }
     }
 
-    /// One round. After a plan that is not empty comes `proposed`, and then the next round at once.
+    /// Runs one reconcile round. After proposing a non-empty plan, call `proposed` and start the next round at once.
     pub fn round(&mut self, state: &State, now: Time) -> Round {
         self.leases.observe_loop(now, self.expected);
         self.leases.meet(state, now);
@@ -71,17 +68,17 @@ impl LeaderTerm {
         Round { plan, sleep_ms }
     }
 
-    /// A plan's outcome is known, or that it stays unknown; `held`: what the doors told meanwhile.
+    /// Call when a proposal has finished or timed out. `held` are the lease events queued in the meantime.
     ///
-    /// The time a proposal takes is mostly the disk's: heartbeats were taken meanwhile. But this server may have stood
-    /// still in it, and then they were not.
+    /// Heartbeats normally keep arriving while a proposal waits for the disk. But a long wait may mean that this
+    /// process was stalled and received none, so it is checked like a late round.
     pub fn proposed(&mut self, held: impl IntoIterator<Item = LeaseEvent>, now: Time) {
         self.leases.observe_loop(now, self.proposed.after_ms(HEARTBEAT_MS));
         held.into_iter().for_each(|event| self.take(event, now));
         self.expected = now;
     }
 
-    /// A door told of a node.
+    /// Updates a node's lease from a connection event.
     pub fn take(&mut self, event: LeaseEvent, now: Time) {
         match event {
             LeaseEvent::Heard(node) => self.leases.heard(node, now),
@@ -89,7 +86,6 @@ impl LeaderTerm {
         }
     }
 
-    /// Who was heard when.
     pub fn leases(&self) -> &Leases {
         &self.leases
     }
@@ -98,8 +94,7 @@ impl LeaderTerm {
 // === impl LeaseEvent ===
 
 impl LeaseEvent {
-    /// Is it a reason for a round before the next is due? A heartbeat of a node that is up changes nothing; one of a lost
-    /// node brings it back.
+    /// Whether the event needs an immediate round: only a heartbeat from a node that is not up does.
     pub fn wakes(self, state: &State) -> bool {
         matches!(self, LeaseEvent::Heard(node) if state.node(node).is_none_or(|n| !n.is_up()))
     }

@@ -1,7 +1,6 @@
-//! The accept loop, and one handshake.
+//! The TCP accept loop and the TLS handshake. Admission decisions are in `guard`.
 //!
-//! Thin: `guard` decides. Never ends but when told to, or when nobody takes connections any more. Called by
-//! `Listener::into_incoming`.
+//! Runs until cancelled or until the receiver of connections is dropped. Called by `Listener::into_incoming`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,19 +19,18 @@ use tokio_util::sync::CancellationToken;
 use super::conn::{Conn, ConnectionSlot, Peer};
 use super::connection_table::{ConnectionTable, Ended};
 
-/// First and longest wait after the kernel could give no socket.
+/// Initial and maximum backoff after `accept` fails.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Connections closed at each such time, of those that matter least.
+/// How many unauthenticated connections to close after a failed `accept`, to free descriptors.
 const SHED_COUNT: usize = 32;
-/// A peer that vanished is noticed after some 25 s without a word from it: probes begin after the first, follow each
-/// other after the second, and so many may stay unanswered.
+/// TCP keepalive: a dead peer is detected after about 25 s (10 s idle, then 3 probes 5 s apart).
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_COUNT: u32 = 3;
-/// The same for what we sent and it neither took nor acknowledged.
+/// `TCP_USER_TIMEOUT`: how long sent data may stay unacknowledged.
 const UNACKNOWLEDGED_MAX_MS: u32 = 20_000;
-/// A peer whose handshake failed may read why for so long.
+/// How long the socket stays open after a failed handshake, so that the peer can read the TLS alert.
 const FAREWELL_MAX: Duration = Duration::from_secs(1);
 
 /// After a failed accept: when the next may be tried.
@@ -86,7 +84,7 @@ async fn at(instant: Option<Instant>) {
     }
 }
 
-/// Errors that say something of the socket that was to be accepted, not of the next one (accept(2)).
+/// Whether an `accept` error concerns only that one connection, so no backoff is needed (see accept(2)).
 fn is_of_one_socket(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let one = [
@@ -106,7 +104,7 @@ fn is_of_one_socket(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|errno| one.contains(&errno))
 }
 
-/// Gives a socket to a task of its own, or frees it at once.
+/// Spawns the handshake task for a socket, or closes the socket if a limit is reached.
 fn begin(
     socket: TcpStream,
     address: SocketAddr,
@@ -120,16 +118,16 @@ fn begin(
     let conns = conns.clone();
     tokio::spawn(async move {
         if let Some(conn) = greet(socket, address, config, slot, ended).await {
-            // Nobody takes it: the server is closing.
+            // Sending fails only when the server is shutting down.
             let _ = conns.send(conn).await;
         }
     });
 }
 
-/// An option that cannot be set is that of a socket which is reset already: its handshake will say so.
+/// Sets socket options. Errors are ignored: they mean the socket was already reset, and the handshake will fail.
 fn prepare(socket: &TcpStream) {
     let _ = socket.set_nodelay(true);
-    // Until the handshake is done it is closed without ceremony, so that the kernel keeps nothing of it.
+    // Until the handshake is done, close with RST so that the kernel keeps no state for the socket.
     let _ = socket.set_zero_linger();
     let _ = sockopt::set_socket_keepalive(socket, true);
     let _ = sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE);
@@ -138,7 +136,7 @@ fn prepare(socket: &TcpStream) {
     let _ = sockopt::set_tcp_user_timeout(socket, UNACKNOWLEDGED_MAX_MS);
 }
 
-/// The handshake, until it is done, fails, or the guard ends it.
+/// Runs the TLS handshake until it completes, fails, or the guard evicts the connection.
 async fn greet(
     socket: TcpStream,
     address: SocketAddr,
@@ -178,7 +176,7 @@ async fn greet(
     Some(Conn::new(stream, Peer { address, certificate }, slot, ended))
 }
 
-/// Lets a peer read the alert that says why: closed with something unread, the kernel would send a reset instead.
+/// Drains the socket so that the peer can read the TLS alert; closing with unread data would send RST instead.
 async fn farewell(mut socket: TcpStream) {
     let _ = sockopt::set_socket_linger(&socket, None);
     let read_on = async {

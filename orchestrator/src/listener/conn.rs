@@ -1,6 +1,6 @@
-//! A connection whose handshake is done, and who is at its other end.
+//! An established TLS connection and the identity of its peer.
 //!
-//! Bytes in and out; ends when the guard says so. Never judges what the certificate is worth. Called by tonic.
+//! I/O fails once the guard evicts the connection. Does no authorization. Used by tonic.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,26 +17,24 @@ use tonic::transport::server::Connected;
 use super::connection_table::{ConnectionTable, Ended};
 use super::guard::Ticket;
 
-/// A stranger's life sign is noted once in this part of its idle deadline: reading takes no lock otherwise.
+/// An anonymous peer's activity is recorded at most this many times per idle timeout, so most reads take no lock.
 const HEARD_PART: u32 = 8;
 
-/// Who is at the other end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// From where it came.
     pub address: SocketAddr,
-    /// The leaf it showed, DER, verified by the listener's configuration; absent: a stranger.
+    /// The verified leaf certificate in DER; `None` for an anonymous peer.
     pub certificate: Option<Vec<u8>>,
 }
 
-/// A place in the guard's books, given back when it is dropped.
+/// A connection's entry in the `ConnectionTable`, released on drop.
 #[derive(Debug)]
 pub(super) struct ConnectionSlot {
     table: Arc<ConnectionTable>,
     ticket: Ticket,
 }
 
-/// A connection. Its socket is closed before its place is given back.
+/// A TLS connection. Field order matters: the socket is closed before its slot is released.
 #[derive(Debug)]
 pub struct Conn {
     stream: TlsStream<TcpStream>,
@@ -76,20 +74,19 @@ impl Conn {
         Conn { stream, peer: Arc::new(peer), ended: Some(ended), noted, slot }
     }
 
-    /// Who is at the other end.
     #[must_use]
     pub fn peer(&self) -> &Arc<Peer> {
         &self.peer
     }
 
-    /// An error once the guard has ended it.
+    /// Returns an error once the guard has evicted this connection.
     fn poll_ended(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if let Some(ended) = &mut self.ended {
             if Pin::new(ended).poll(cx).is_pending() {
                 return Ok(());
             }
             self.ended = None;
-            // Nothing of it stays in the kernel.
+            // Close with RST so that the kernel keeps no state for the socket.
             let _ = self.stream.get_ref().0.set_zero_linger();
         }
         Err(io::Error::new(

@@ -1,6 +1,6 @@
-//! The guard with its clock, its counts and its lock: what the accept loop, handshakes and connections share.
+//! Wraps `Guard` with a clock, counters and a mutex; shared by the accept loop, handshakes and connections.
 //!
-//! Decides nothing; carries out by dropping what ends a connection, outside the lock. Called by all of the listener.
+//! Carries out the guard's evictions by dropping the connection's `End` outside the lock.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,9 +13,9 @@ use super::guard::{Admitted, Due, Evicted, Guard, Limit, Open, Ticket};
 use super::limits::Limits;
 use super::meter::{Counts, Words};
 
-/// Held by the guard; its end, by word or by being dropped, ends the connection.
+/// Held by the guard. Sending on it or dropping it closes the connection.
 pub(super) type End = oneshot::Sender<()>;
-/// Held by the connection.
+/// Held by the connection; resolves when it must close.
 pub(super) type Ended = oneshot::Receiver<()>;
 
 /// All connections of one listener.
@@ -24,11 +24,11 @@ pub(super) struct ConnectionTable {
     begun: Instant,
     limits: Limits,
     state: Mutex<TableState>,
-    /// A deadline came that may be the first.
+    /// Wakes the accept loop when a new deadline may be the earliest.
     pub(super) changed: Notify,
 }
 
-/// Reads what a listener counts.
+/// Read-only access to a listener's counters.
 #[derive(Debug, Clone)]
 pub struct Meter(Arc<ConnectionTable>);
 
@@ -51,7 +51,7 @@ impl ConnectionTable {
         &self.limits
     }
 
-    /// A socket was accepted: may it begin a handshake?
+    /// Registers a newly accepted socket. Returns `None` if a limit forbids its handshake.
     pub(super) fn arrive(&self, address: IpAddr) -> Option<(Ticket, Ended)> {
         let (end, ended) = oneshot::channel();
         let now = self.now();
@@ -73,7 +73,7 @@ impl ConnectionTable {
         ticket.map(|ticket| (ticket, ended))
     }
 
-    /// A handshake is done: may the connection stay?
+    /// Registers a completed handshake. Returns false if the connection must be closed.
     pub(super) fn greet(&self, ticket: Ticket, is_known: bool) -> bool {
         let now = self.now();
         let mut state = self.lock();
@@ -96,7 +96,7 @@ impl ConnectionTable {
         matches!(greeted, Admitted::Stays(_))
     }
 
-    /// Something came from a stranger.
+    /// Resets an anonymous connection's idle timer.
     pub(super) fn heard(&self, ticket: Ticket) {
         let now = self.now();
         self.lock().guard.heard(ticket, now);
@@ -107,19 +107,19 @@ impl ConnectionTable {
         drop(end);
     }
 
-    /// A handshake ended without a connection.
+    /// Counts a failed handshake.
     pub(super) fn failed(&self) {
         let mut state = self.lock();
         state.counts.handshakes_failed += 1;
         self.unlock(state);
     }
 
-    /// Taking a socket failed.
+    /// Counts a failed `accept`.
     pub(super) fn not_accepted(&self) {
         self.lock().counts.accept_errors += 1;
     }
 
-    /// Ends those whose time is over.
+    /// Closes connections whose handshake or idle timeout has expired.
     pub(super) fn end_due(&self) {
         let now = self.now();
         let mut state = self.lock();
@@ -135,12 +135,12 @@ impl ConnectionTable {
         drop(ended);
     }
 
-    /// When there will be one.
+    /// When the next handshake or idle timeout expires.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.lock().guard.next_deadline().map(|at| self.begun + at)
     }
 
-    /// Ends so many of those that matter least.
+    /// Closes up to `count` connections: pending handshakes first, then anonymous ones.
     pub(super) fn shed(&self, count: usize) {
         let mut state = self.lock();
         let shed: Vec<End> = std::iter::from_fn(|| state.guard.shed()).take(count).collect();
@@ -166,7 +166,7 @@ impl ConnectionTable {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives the lock back, then says what is to be said.
+    /// Releases the lock, then logs the rate-limited summary of rejected connections if one is due.
     fn unlock(&self, mut state: MutexGuard<'_, TableState>) {
         let TableState { counts, words, .. } = &mut *state;
         let said = words.due(counts, self.now());
@@ -189,7 +189,6 @@ impl Meter {
         self.0.counts().0
     }
 
-    /// What is open now.
     #[must_use]
     pub fn open(&self) -> Open {
         self.0.counts().1

@@ -1,15 +1,15 @@
-//! Who may come in and who must go: the decisions of a listener.
+//! The listener's admission and eviction policy for connections.
 //!
-//! Pure: time is an argument, counted from when the listener began; ends no connection itself but hands back what ends
-//! it. Called by the accept loop and by connections, under one lock.
+//! Pure: time since the listener started is an argument, and evictions are returned to the caller to carry out. Called
+//! by the accept loop and by connections, under one lock.
 //!
 //! # Guarantees
 //!
-//! - Three shares that never mix: handshakes, strangers (no certificate) and the known (a certificate was verified). One
-//!   share full is nothing to the others: a known peer is turned away only when the known are too many.
-//! - A new handshake always finds room: the oldest of the address that holds most of them makes it. So whoever finishes
-//!   its handshake soon gets in, also from the address of a flood.
-//! - A known peer is never closed in favour of anybody.
+//! - There are three independent quotas: pending handshakes, strangers (no certificate) and known peers (verified
+//!   certificate). A known peer is rejected only when the quota of known peers is full.
+//! - When the handshake quota is full, the oldest handshake of the address with the most is evicted. So a client that
+//!   completes its handshake quickly gets in, even from an address that floods the listener.
+//! - A peer with a certificate is never evicted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,49 +19,49 @@ use std::time::Duration;
 
 use super::limits::Limits;
 
-/// One connection. Later ones are greater.
+/// Identifies a connection. Increases with arrival order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 
-/// Whom an address stands for: an IPv4 address, or the network of an IPv6 one, of which a host has as many as it likes.
+/// The key for per-address limits: an IPv4 address, or an IPv6 /64, because one host can use all of its /64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Origin(IpAddr);
 
-/// The limit that a connection met.
+/// The limit that caused a connection to be rejected or evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Limit {
-    /// Handshakes of all.
+    /// Pending handshakes in total.
     Handshakes,
-    /// Handshakes of one address.
+    /// Pending handshakes from one address.
     HandshakesPerAddress,
-    /// Strangers of all.
+    /// Connections without a certificate in total.
     Strangers,
-    /// Strangers of one address.
+    /// Connections without a certificate from one address.
     StrangersPerAddress,
-    /// Connections of one address.
+    /// Connections of any kind from one address.
     PerAddress,
-    /// Connections with a certificate of all.
+    /// Connections with a certificate in total.
     Known,
 }
 
-/// Connections that must go, and why. Dropping what is in them ends them.
+/// A connection to evict, and the limit that caused it. Dropping `end` closes it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Evicted<F> {
     pub(super) end: F,
     pub(super) limit: Limit,
 }
 
-/// What becomes of one whose handshake is done.
+/// The guard's decision on a connection that has completed its handshake.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Admitted<F> {
-    /// It stays; somebody else may have to go for it.
+    /// Admitted, possibly by evicting another connection.
     Stays(Option<Evicted<F>>),
     Refused(Limit),
-    /// It was told to go before.
+    /// The connection was already evicted during its handshake.
     Gone,
 }
 
-/// Why the time of a connection is over.
+/// Which timeout expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Due {
     Handshake,
@@ -82,7 +82,7 @@ struct Entry<F> {
     end: F,
 }
 
-/// What one origin holds. Strangers by when they were last heard.
+/// The connections from one address. Anonymous ones are ordered by last activity.
 #[derive(Debug, Default)]
 struct Held {
     handshakes: BTreeSet<Ticket>,
@@ -90,7 +90,7 @@ struct Held {
     known: usize,
 }
 
-/// All connections of one listener; `F` ends one when it is dropped.
+/// All connections of one listener. `F` is a handle that closes its connection when dropped.
 #[derive(Debug)]
 pub(super) struct Guard<F> {
     limits: Limits,
@@ -102,13 +102,13 @@ pub(super) struct Guard<F> {
     known: usize,
 }
 
-/// How many there are of each.
+/// The number of open connections by kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Open {
     pub handshakes: usize,
     /// Connections without a certificate.
     pub strangers: usize,
-    /// Connections with one.
+    /// Connections with a verified certificate.
     pub known: usize,
 }
 
@@ -164,7 +164,7 @@ impl<F> Guard<F> {
         }
     }
 
-    /// Somebody connected: may it begin a handshake, and who goes for it?
+    /// Admits a new connection to the handshake phase, evicting an older handshake if necessary.
     pub(super) fn arrive(
         &mut self,
         origin: Origin,
@@ -181,7 +181,7 @@ impl<F> Guard<F> {
         Ok((ticket, evicted))
     }
 
-    /// Its handshake is done: with a certificate it is known, without one a stranger.
+    /// After the handshake, moves a connection to the quota for peers with (`is_known`) or without a certificate.
     pub(super) fn greet(&mut self, ticket: Ticket, is_known: bool, now: Duration) -> Admitted<F> {
         let Some(entry) = self.entries.get(&ticket) else { return Admitted::Gone };
         let (origin, phase) = (entry.origin, entry.phase);
@@ -202,7 +202,7 @@ impl<F> Guard<F> {
         Admitted::Stays(evicted)
     }
 
-    /// Who goes for a handshake, if somebody must.
+    /// Picks the handshake to evict for a new one, if a limit is reached.
     fn room_for_handshake(&self, origin: Origin) -> Result<Option<(Ticket, Limit)>, Limit> {
         let oldest = |held: Option<&Held>| held.and_then(|held| held.handshakes.first().copied());
         let own = self.origins.get(&origin);
@@ -210,7 +210,7 @@ impl<F> Guard<F> {
         let (leaves, limit) = if handshakes >= self.limits.handshakes_per_address {
             (oldest(own), Limit::HandshakesPerAddress)
         } else if all >= self.limits.per_address {
-            // What is established is not closed for what may never be: only its own unfinished ones.
+            // Never evict an established connection for a handshake that may not complete.
             (oldest(own), Limit::PerAddress)
         } else if self.handshakes.len() >= self.limits.handshakes {
             let age = |held: &&Held| (held.handshakes.len(), Reverse(held.handshakes.first().copied()));
@@ -225,7 +225,7 @@ impl<F> Guard<F> {
         if self.known < self.limits.reserved() { Ok(None) } else { Err(Limit::Known) }
     }
 
-    /// Who goes for a stranger, if somebody must.
+    /// Picks the anonymous connection to evict for a new one, if a limit is reached.
     fn room_for_stranger(&self, origin: Origin, now: Duration) -> Result<Option<(Ticket, Limit)>, Limit> {
         let is_long = |heard: Duration| now.saturating_sub(heard) >= self.limits.stranger_yields;
         let own = self.origins.get(&origin).map_or(0, |held| held.strangers.len());
@@ -243,13 +243,13 @@ impl<F> Guard<F> {
         let most = self.origins.values().max_by_key(silence);
         let quietest = most.and_then(|held| Some((held.strangers.len(), *held.strangers.first()?)));
         match quietest {
-            // The address with most of them yields to one that would still have fewer.
+            // Evict from the address with the most connections, if the newcomer's address would still have fewer.
             Some((count, (heard, ticket))) if count > own + 1 || is_long(heard) => Ok(Some((ticket, Limit::Strangers))),
             _ => Err(Limit::Strangers),
         }
     }
 
-    /// Bytes came from it.
+    /// Resets an anonymous connection's idle timer.
     pub(super) fn heard(&mut self, ticket: Ticket, now: Duration) {
         let Some(entry) = self.entries.get_mut(&ticket) else { return };
         let (origin, before) = (entry.origin, entry.phase);
@@ -261,14 +261,14 @@ impl<F> Guard<F> {
         }
     }
 
-    /// It is gone, or must go: what ends it, unless it was taken before.
+    /// Removes a connection and returns its close handle; `None` if it was already removed.
     pub(super) fn leave(&mut self, ticket: Ticket) -> Option<F> {
         let entry = self.entries.remove(&ticket)?;
         self.unlist(ticket, entry.origin, entry.phase);
         Some(entry.end)
     }
 
-    /// The one whose time is over first; call until there is none.
+    /// Removes and returns the connection that timed out first. Call repeatedly until it returns `None`.
     pub(super) fn due(&mut self, now: Duration) -> Option<(F, Due)> {
         let (ticket, at, due) = self.first_due()?;
         if at > now {
@@ -277,13 +277,13 @@ impl<F> Guard<F> {
         Some((self.leave(ticket)?, due))
     }
 
-    /// When `due` will have something.
+    /// When the next handshake or idle timeout expires.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         self.first_due().map(|(_, at, _)| at)
     }
 
     fn first_due(&self) -> Option<(Ticket, Duration, Due)> {
-        // All have the same deadline: the first to come is the first to go.
+        // All handshakes have the same timeout, so the oldest expires first.
         let handshake = self.handshakes.first().and_then(|ticket| match self.entries.get(ticket)?.phase {
             Phase::Handshake { until } => Some((*ticket, until, Due::Handshake)),
             _ => None,
@@ -293,14 +293,14 @@ impl<F> Guard<F> {
         [handshake, idle].into_iter().flatten().min_by_key(|(_, at, _)| *at)
     }
 
-    /// The process is out of descriptors: the oldest handshake goes, or the stranger that was silent longest.
+    /// Frees a file descriptor by evicting the oldest handshake, or else the longest-idle anonymous connection.
     pub(super) fn shed(&mut self) -> Option<F> {
         let oldest = self.handshakes.first().copied();
         let ticket = oldest.or_else(|| self.strangers.first().map(|&(_, ticket)| ticket))?;
         self.leave(ticket)
     }
 
-    /// The listener ends: so do handshakes.
+    /// Removes all pending handshakes, for shutdown.
     pub(super) fn end_handshakes(&mut self) -> Vec<F> {
         let tickets: Vec<Ticket> = self.handshakes.iter().copied().collect();
         tickets.into_iter().filter_map(|ticket| self.leave(ticket)).collect()
@@ -344,7 +344,7 @@ impl<F> Guard<F> {
                 self.known -= 1;
             }
         }
-        // What nobody holds is not remembered: those who come and go leave nothing behind.
+        // Drop the entry of an address with no connections, to keep memory bounded.
         if held.count() == 0 {
             self.origins.remove(&origin);
         }

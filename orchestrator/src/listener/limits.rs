@@ -1,64 +1,61 @@
-//! How much of a listener anybody may hold: the numbers, with their units and reasons, and how they shrink to a host.
+//! Connection limits and timeouts of a listener, and how they scale down to the process's file descriptor limit.
 //!
-//! Pure. Read by `guard`, which decides, and by the accept loop, which carries out.
+//! Pure. Read by `guard` and the accept loop.
 
 use std::time::Duration;
 
-/// Connections in all, of one listener.
+/// Total connections per listener.
 pub const CONNECTIONS_MAX: usize = 4_096;
-/// Connections of one address: a network of hosts behind one translated address still fits.
+/// High enough for many hosts behind one NAT address.
 pub const CONNECTIONS_PER_ADDRESS_MAX: usize = 512;
-/// Connections in all of those who showed no certificate. What is left of the whole is for those who did.
+/// Total connections without a client certificate. Remaining capacity is reserved for peers with one.
 pub const STRANGERS_MAX: usize = 512;
 /// Connections of one address without a certificate.
 pub const STRANGERS_PER_ADDRESS_MAX: usize = 64;
-/// Handshakes under way in all. Each is a socket and some 20 kB.
+/// Total pending handshakes. Each costs a socket and about 20 kB.
 pub const HANDSHAKES_MAX: usize = 512;
-/// Handshakes under way of one address.
+/// Pending handshakes from one address.
 pub const HANDSHAKES_PER_ADDRESS_MAX: usize = 128;
 /// Longest a handshake may take, in milliseconds (Nomad's and Consul's figure since CVE-2020-7218).
 pub const HANDSHAKE_DEADLINE_MS: u64 = 5_000;
-/// A stranger of whom nothing was heard for so long is closed, in milliseconds. A door that serves strangers must ping
-/// more often than this (HTTP/2 keepalive), so that those who wait for an answer are heard.
+/// Idle timeout for connections without a certificate. The gRPC server must send HTTP/2 keepalive pings more often than
+/// this, or it would disconnect clients that are waiting for a response.
 pub const STRANGER_IDLE_MS: u64 = 8_000;
-/// A stranger silent for so long may be closed in favour of the next one, in milliseconds.
+/// A connection without a certificate that is idle for this long may be evicted for a new one.
 pub const STRANGER_YIELDS_MS: u64 = 2_000;
-/// One listener takes at most this part of the descriptors that the process may open: the log, the doors of this host
-/// and the other listener need some too.
+/// A listener uses at most 1/N of the process's descriptors; Raft, unix sockets and the other listener need the rest.
 const PART_OF_DESCRIPTORS: u64 = 4;
 
-/// The limits of one listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Connections in all, whatever their state.
+    /// Total connections, in any state.
     pub connections: usize,
     /// Connections of one address, whatever their state.
     pub per_address: usize,
-    /// Connections in all that showed no certificate.
+    /// Total connections without a certificate.
     pub strangers: usize,
-    /// The same of one address.
+    /// Connections without a certificate from one address.
     pub strangers_per_address: usize,
     pub handshakes: usize,
-    /// The same of one address.
+    /// Pending handshakes from one address.
     pub handshakes_per_address: usize,
-    /// Longest a handshake may take.
     pub handshake_deadline: Duration,
-    /// A stranger silent for so long is closed.
+    /// Idle timeout for connections without a certificate.
     pub stranger_idle: Duration,
-    /// A stranger silent for so long makes room for the next.
+    /// Idle time after which a connection without a certificate may be evicted for a new one.
     pub stranger_yields: Duration,
 }
 
 // === impl Limits ===
 
 impl Limits {
-    /// Connections with a certificate that always fit, whatever strangers do.
+    /// The capacity reserved for peers with a certificate.
     #[must_use]
     pub fn reserved(&self) -> usize {
         self.connections.saturating_sub(self.strangers).saturating_sub(self.handshakes)
     }
 
-    /// The same limits, smaller where the process may not open enough descriptors for them. Nothing falls below one.
+    /// Scales the limits down to fit the process's file descriptor limit. No limit falls below one.
     #[must_use]
     pub fn within(self, descriptors: u64) -> Limits {
         let capacity = usize::try_from(descriptors / PART_OF_DESCRIPTORS).unwrap_or(usize::MAX).max(4);

@@ -1,6 +1,6 @@
-//! What a listener counts, for metrics, and what it says of it in the log: at most one line each ten seconds.
+//! A listener's counters, and a summary of rejected connections that is logged at most every ten seconds.
 //!
-//! `Words` is pure. Called by the room, and by whoever shows metrics.
+//! Pure. Updated by `connection_table`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +13,11 @@ const SAID_EVERY: Duration = Duration::from_secs(10);
 /// Totals since the listener began.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Sockets taken from the kernel.
+    /// Successful `accept` calls.
     pub accepted: u64,
-    /// Handshakes done with a certificate.
+    /// Handshakes completed with a certificate.
     pub known: u64,
-    /// Handshakes done without one.
+    /// Handshakes completed without a certificate.
     pub strangers: u64,
     /// Connections closed because of a limit: the new one, or an older one that made room for it.
     pub refused: BTreeMap<Limit, u64>,
@@ -25,15 +25,15 @@ pub struct Counts {
     pub handshakes_failed: u64,
     /// Handshakes not done at their deadline.
     pub handshakes_late: u64,
-    /// Strangers closed because nothing was heard of them.
+    /// Connections without a certificate that were closed by the idle timeout.
     pub idle_closed: u64,
     /// Connections closed because the process was out of descriptors.
     pub shed: u64,
-    /// Times that a socket could not be taken from the kernel.
+    /// Failed `accept` calls.
     pub accept_errors: u64,
 }
 
-/// What was said last, and when.
+/// Rate limiter for the log summary: the counters and the time at the last one.
 #[derive(Debug, Default)]
 pub(super) struct Words {
     last: Counts,
@@ -57,7 +57,7 @@ impl Counts {
 // === impl Words ===
 
 impl Words {
-    /// What to say now of what happened since the last time, if anything.
+    /// Returns a summary of rejections since the last one, if there were any and the rate limit allows.
     pub(super) fn due(&mut self, counts: &Counts, now: Duration) -> Option<String> {
         let is_early = self.at.is_some_and(|at| now.saturating_sub(at) < SAID_EVERY);
         if is_early || counts.trouble() == self.last.trouble() {

@@ -1,26 +1,24 @@
-//! A TLS listener that strangers cannot wear down: our own accept loop, with limits from the first byte on.
+//! A TLS listener that resists denial of service: a custom accept loop applies limits even before the handshake.
 //!
-//! Never ends on an error, never gives its server one; knows nothing of gRPC, of roles or of who may do what: it says
-//! from where a peer came and which certificate it showed, verified by the configuration it was given. Called by the
-//! composition root for each door on the network.
+//! Never stops on an error or passes one to the server. Knows nothing of gRPC or authorization: it only reports each
+//! peer's address and verified certificate. `server` creates one per TCP port.
 //!
 //! # Flow
 //!
-//! `accept` takes a socket and asks `guard` (pure) whether it may stay; each handshake is a task of its own; whoever
-//! finishes in time is handed on as a [`Conn`], which leaves the guard's books when it is dropped.
+//! `accept` takes a socket and asks `guard` (pure) whether to admit it. Each handshake runs in its own task; one that
+//! finishes in time yields a [`Conn`], which releases its quota when dropped.
 //!
 //! # Guarantees
 //!
-//! - Handshakes are bounded in number and time, in all and per address. A share is kept for peers with a certificate.
-//! - Strangers (no certificate) are bounded in all and per address, and closed when nothing is heard of them.
-//! - The TLS configuration in force when a socket is accepted is the one used: a new one needs no restart. TLS 1.3 only.
-//! - Out of descriptors, it sheds unfinished handshakes and silent strangers, and goes on accepting.
+//! - Handshakes are limited in duration and number, in total and per address. Authenticated peers have a reserve.
+//! - Strangers (peers without a certificate) are limited in total and per address, and closed when idle.
+//! - Each new socket uses the current TLS configuration, so certificates rotate without a restart. TLS 1.3 only.
+//! - When file descriptors run out, pending handshakes and idle anonymous peers are closed, and accepting continues.
 //!
 //! # Caveats
 //!
-//! A resumed session shows the certificate that was verified when it began: whoever wants each connection verified turns
-//! tickets off (`send_tls13_tickets = 0`). A door that keeps strangers waiting must ping them more often than
-//! [`limits::STRANGER_IDLE_MS`].
+//! A resumed TLS session reuses the earlier certificate check; set `send_tls13_tickets = 0` to verify every connection.
+//! A server that keeps anonymous clients waiting must ping them more often than [`limits::STRANGER_IDLE_MS`].
 
 mod accept;
 mod conn;
@@ -49,12 +47,12 @@ pub use guard::{Limit, Open};
 pub use limits::Limits;
 pub use meter::Counts;
 
-/// Connections that the kernel holds for us while we are busy.
+/// The listen(2) backlog.
 const BACKLOG: u32 = 1_024;
 /// Finished handshakes that wait for the server to take them.
 const WAITING_MAX: usize = 64;
 
-/// A socket that listens, and what it needs to let peers in.
+/// A bound TCP socket with its TLS configuration and connection limits.
 #[derive(Debug)]
 pub struct Listener {
     socket: TcpListener,
@@ -94,19 +92,19 @@ pub fn listen(
 // === impl Listener ===
 
 impl Listener {
-    /// Where it listens: the port that was given for port 0.
+    /// The bound address, with the actual port if port 0 was requested.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 
-    /// What is counted; outlives the listener.
+    /// A handle to the counters that stays valid after the listener is dropped.
     #[must_use]
     pub fn meter(&self) -> Meter {
         Meter::new(self.table.clone())
     }
 
-    /// Accepts from now on, in a task of its own, until `stop` or until the stream is dropped. The stream has no errors.
+    /// Spawns the accept loop, which runs until `stop` or until the stream is dropped. The stream never yields `Err`.
     pub fn into_incoming(self) -> impl Stream<Item = io::Result<Conn>> + Send {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         tokio::spawn(accept::run(self.socket, self.tls, self.table, self.stop, sender));

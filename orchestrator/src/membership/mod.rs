@@ -1,10 +1,10 @@
-//! Who votes: an odd number of servers, kept by itself. One task that acts exactly while this server leads.
+//! Automatic Raft membership: a task on the leader that keeps an odd number of voters.
 //!
 //! # Guarantees
-//! One change at a time, and none that would leave fewer voters answering than are needed to decide.
+//! Makes one change at a time, and never one that would leave fewer reachable voters than a quorum.
 //!
 //! # Caveats
-//! Never lets anybody in: a server is in State before it is a member. `rules` decides, this does it.
+//! Adds only servers that are already enrolled in State. `rules` chooses each change; this module carries it out.
 
 pub mod rules;
 
@@ -18,11 +18,11 @@ use crate::engine::State;
 use crate::raft::{Follower, RaftError, RaftHandle};
 use rules::{Member, MembershipStep, View};
 
-/// Between two looks.
+/// Interval between membership checks.
 const LOOK: Duration = Duration::from_millis(500);
-/// A follower that answered within this time is there.
+/// A follower that responded within this time counts as reachable.
 pub const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
-/// Entries that one which has caught up may be behind.
+/// A follower that lags by at most this many entries counts as caught up.
 pub const BEHIND_MAX: u64 = 500;
 
 /// The members as their leader sees them.
@@ -30,7 +30,7 @@ pub fn view(raft: &RaftHandle, state: &State) -> View {
     view_within(raft, state, ANSWERED_WITHIN)
 }
 
-/// The same; who did not answer within this time is silent.
+/// Like `view`, with a custom timeout after which a follower counts as unreachable.
 pub fn view_within(raft: &RaftHandle, state: &State, within: Duration) -> View {
     let led = led_for(raft);
     let member = |follower: Follower| Member {
@@ -60,7 +60,7 @@ fn led_for(raft: &RaftHandle) -> Duration {
     Duration::from_millis(led_ms)
 }
 
-/// Keeps the members as they should be whenever this server leads, until stopped.
+/// Reconciles Raft membership whenever this server is the leader, until stopped.
 pub async fn keep(raft: RaftHandle, stop: CancellationToken) {
     let mut ticks = interval(LOOK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -74,7 +74,7 @@ pub async fn keep(raft: RaftHandle, stop: CancellationToken) {
             led_since = None;
             continue;
         }
-        // Who has just begun to lead has not heard from anybody yet.
+        // A new leader must first give its followers time to respond.
         let since = *led_since.get_or_insert_with(Instant::now);
         let state = raft.state().borrow().clone();
         if state.servers().next().is_none() || since.elapsed() < ANSWERED_WITHIN {
@@ -103,7 +103,7 @@ async fn step(raft: &RaftHandle, state: &State) -> Result<(), RaftError> {
     }
 }
 
-/// A server that is known begins to receive the log, or is reached at another address. True if something changed.
+/// Adds one server from State as a learner, or updates its address. Returns true if anything changed.
 async fn admit_one(raft: &RaftHandle, state: &State) -> Result<bool, RaftError> {
     let members = raft.metrics().members;
     for server in state.servers().filter(|server| !server.info.peers.is_empty()) {

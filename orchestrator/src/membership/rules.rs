@@ -1,24 +1,23 @@
-//! Which servers should vote, given who answers. Pure.
+//! Decides which servers should be voters, given which are reachable. Pure.
 
 use proto::id::ServerId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Most voters: more only makes each decision slower.
+/// More voters would only make commits slower.
 pub const VOTERS_MAX: usize = 5;
-/// A voter that is silent for so long gives its place to a spare.
+/// A voter that is unreachable for this long is replaced by a learner.
 pub const REPLACED_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: ServerId,
-    /// Has it a vote?
     pub votes: bool,
-    /// Is it in State? One that is not was removed.
+    /// Whether the server is in State; false means it was removed.
     pub known: bool,
-    /// It does not answer, for so long.
+    /// How long the server has been unreachable; `None` if it responds.
     pub silent: Option<Duration>,
-    /// It has not caught up.
+    /// The server's log has not caught up with the leader's.
     pub is_behind: bool,
 }
 
@@ -26,19 +25,18 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
     pub own: ServerId,
-    /// All, the leader too.
+    /// All members, including the leader.
     pub members: Vec<Member>,
-    /// The voters of a change whose leader was lost before it took the second step. Until somebody takes it, nothing is
-    /// decided without a majority of those before, too.
+    /// The target voters of a joint-consensus change that an earlier leader left unfinished. Until it is finished,
+    /// commits also need a majority of the old voters.
     pub unfinished: Option<BTreeSet<ServerId>>,
 }
 
-/// What is to be changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipStep {
-    /// These are to vote.
+    /// Make exactly these servers the voters.
     Voters(BTreeSet<ServerId>),
-    /// This one is to be no member any more.
+    /// Remove this learner from the Raft group.
     Drop(ServerId),
 }
 
@@ -49,12 +47,12 @@ impl View {
         self.members.iter().filter(|m| m.votes).map(|m| m.id).collect()
     }
 
-    /// How many of these answer.
+    /// How many of the given servers are reachable.
     pub fn answering(&self, of: &BTreeSet<ServerId>) -> usize {
         self.members.iter().filter(|m| m.silent.is_none() && of.contains(&m.id)).count()
     }
 
-    /// Could these decide, as far as is known now?
+    /// Whether a majority of `voters` is reachable.
     pub fn could_decide(&self, voters: &BTreeSet<ServerId>) -> bool {
         self.answering(voters) > voters.len() / 2
     }
@@ -67,7 +65,7 @@ impl View {
 // === impl Member ===
 
 impl Member {
-    /// Could it vote at once?
+    /// Whether the server can be promoted now: not removed, reachable and caught up.
     pub fn is_fit(&self) -> bool {
         self.known && self.silent.is_none() && !self.is_behind
     }
@@ -80,19 +78,19 @@ pub fn next(view: &View) -> Option<MembershipStep> {
     }
     let voters = view.voters();
     let wishes = [removed(view, &voters), replaced(view, &voters), grown(view, &voters), made_odd(view, &voters)];
-    // One that cannot be carried out may be possible after another.
+    // Skip a change that would lose quorum; it may become possible after another one.
     let possible = wishes.into_iter().flatten().find(|wanted| *wanted != voters && view.could_decide(wanted));
     let gone = || view.members.iter().find(|m| !m.known && !m.votes).map(|gone| MembershipStep::Drop(gone.id));
     possible.map(MembershipStep::Voters).or_else(gone)
 }
 
-/// For how long a member counts as silent for its leader; `None`: it answered `within` that time. Not for longer than the
-/// leader has `led`: before, nobody had a reason to ask it.
+/// How long a member has been unreachable; `None` if it responded `within` the timeout. Capped at the time this server
+/// has `led`, because it did not contact the member before that.
 pub fn silence(unheard: Duration, led: Duration, within: Duration) -> Option<Duration> {
     (unheard > within).then(|| unheard.min(led))
 }
 
-/// Without a voter that was removed; the leader itself goes last.
+/// The voter set without one removed server. The leader is taken out last.
 fn removed(view: &View, voters: &BTreeSet<ServerId>) -> Option<BTreeSet<ServerId>> {
     let gone = view.members.iter().filter(|m| m.votes && !m.known);
     let gone = gone.max_by_key(|m| m.id != view.own)?;
@@ -100,7 +98,7 @@ fn removed(view: &View, voters: &BTreeSet<ServerId>) -> Option<BTreeSet<ServerId
     (!left.is_empty()).then_some(left)
 }
 
-/// A spare in the place of a voter that has been silent for long, or was removed and cannot go alone.
+/// The voter set with a learner replacing a voter that is long unreachable, or removed but needed for quorum.
 fn replaced(view: &View, voters: &BTreeSet<ServerId>) -> Option<BTreeSet<ServerId>> {
     let is_lost = |m: &&Member| !m.known || m.silent.is_some_and(|s| s >= REPLACED_AFTER);
     let lost = view.members.iter().filter(|m| m.votes).filter(is_lost);
@@ -111,7 +109,7 @@ fn replaced(view: &View, voters: &BTreeSet<ServerId>) -> Option<BTreeSet<ServerI
     Some(wanted)
 }
 
-/// As many as make the largest odd number.
+/// The voter set grown with healthy learners to the largest possible odd size.
 fn grown(view: &View, voters: &BTreeSet<ServerId>) -> Option<BTreeSet<ServerId>> {
     let could = (voters.len() + spares(view).count()).min(VOTERS_MAX);
     let target = if could.is_multiple_of(2) { could.saturating_sub(1) } else { could };
@@ -119,7 +117,7 @@ fn grown(view: &View, voters: &BTreeSet<ServerId>) -> Option<BTreeSet<ServerId>>
     Some(voters.iter().copied().chain(spares(view).take(more)).collect())
 }
 
-/// One fewer, where their number is even and none can be added: an even number survives no more than the odd one below.
+/// The voter set minus one, if its size is even: that tolerates just as many failures.
 fn made_odd(view: &View, voters: &BTreeSet<ServerId>) -> Option<BTreeSet<ServerId>> {
     if voters.is_empty() || voters.len() % 2 == 1 {
         return None;

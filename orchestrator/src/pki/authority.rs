@@ -1,6 +1,6 @@
-//! The cluster's authority: made once, its key sealed in State; issues certificates for public keys.
+//! The cluster's certificate authority (CA). Created once; its private key is stored encrypted in State.
 //!
-//! What is in a certificate is decided here and by State alone, never by who asks for it.
+//! A certificate's contents come only from this module and State, never from the requester.
 
 use proto::id::{BlobDigest, ClusterId};
 use proto::identity::{CertificateName, Subject, server_name};
@@ -23,28 +23,25 @@ use super::sealer::Sealer;
 use crate::engine::model::{self, Content};
 use crate::raft::PeerIdentity;
 
-/// How long the authority itself holds, in days: 20 years. Its rotation is a matter for later.
+/// The CA certificate is valid for 20 years. CA rotation is not implemented.
 const AUTHORITY_DAYS: u64 = 20 * 365;
-/// Clocks of hosts differ: a certificate holds from so long before it was issued, in seconds.
+/// Certificates are backdated by this many seconds to tolerate clock skew.
 const BACKDATED_S: u64 = 3_600;
 
-/// Why the authority cannot be made, opened or used.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
-    /// Its key does not open.
+    /// The CA's private key cannot be decrypted.
     #[error("the cluster's authority cannot be used: {0}")]
     Seal(#[from] SealError),
-    /// The library says no.
     #[error("the cluster's authority cannot issue a certificate: {0}")]
     Issue(#[from] rcgen::Error),
     #[error("the cluster's authority cannot be used for TLS: {0}")]
     Tls(String),
-    /// No key for a server.
     #[error(transparent)]
     Key(#[from] proto::peer::KeyError),
 }
 
-/// The authority, opened.
+/// The CA with its private key decrypted, ready to issue certificates.
 pub struct Authority {
     certificate: Vec<u8>,
     issuer: Issuer<'static, KeyPair>,
@@ -72,7 +69,7 @@ impl PublicKeyData for Ed25519<'_> {
 // === impl Authority ===
 
 impl Authority {
-    /// A new one, as it goes into the log.
+    /// Creates a new CA in the form stored in the Raft log, with its key encrypted.
     pub fn found(cluster: ClusterId, now: Wall, sealer: &Sealer) -> Result<model::Authority, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let certificate = own_params(cluster, now).self_signed(&key)?.der().to_vec();
@@ -81,27 +78,27 @@ impl Authority {
         Ok(model::Authority { certificate, key })
     }
 
-    /// The one in State.
+    /// Decrypts the CA stored in State.
     pub fn open(kept: &model::Authority, cluster: ClusterId, sealer: &Sealer) -> Result<Authority, AuthorityError> {
         let pkcs8 = sealer.open_sealed(&label(&kept.certificate), &kept.key)?;
         let der = PrivateKeyDer::try_from(pkcs8.as_slice()).map_err(|e| AuthorityError::Tls(e.to_owned()))?;
         let key = KeyPair::from_der_and_sign_algo(&der, &PKCS_ED25519)?;
-        // The dates are in its certificate; an issuer needs its name and key only.
+        // Signing needs only the CA's name and key, so the validity dates do not matter here.
         let issuer = Issuer::new(own_params(cluster, Wall(0)), key);
         Ok(Authority { certificate: kept.certificate.clone(), issuer, cluster })
     }
 
-    /// The key of the one in State, sealed with another sealing key.
+    /// Re-encrypts the CA's private key with the sealing key `to`.
     pub fn reseal(kept: &model::Authority, sealer: &Sealer, to: &str) -> Result<Content, SealError> {
         sealer.reseal(&label(&kept.certificate), &kept.key, to)
     }
 
-    /// Its certificate, DER.
+    /// The CA certificate in DER.
     pub fn certificate(&self) -> &[u8] {
         &self.certificate
     }
 
-    /// SHA-256 of its certificate: what a join token names it by.
+    /// SHA-256 of the CA certificate, which join tokens carry to pin the CA.
     pub fn pin(&self) -> [u8; 32] {
         Sha256::digest(&self.certificate).into()
     }
@@ -124,19 +121,19 @@ impl Authority {
     }
 }
 
-/// How a server's doors speak TLS: with its certificate, and asking for the caller's.
+/// The TLS configuration for this server's listeners: presents its certificate and requests the client's.
 pub fn server_config(own: &PeerIdentity) -> Result<ServerConfig, AuthorityError> {
     let tls = |e: &dyn std::fmt::Display| AuthorityError::Tls(e.to_string());
     let key = PrivateKey::from_pkcs8(&own.key)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(own.authority.clone())).map_err(|e| tls(&e))?;
-    // Strangers come in as far as enrolment; `access` sees that it is no further.
+    // Clients need no certificate to enrol; `access` denies them every other call.
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
         .allow_unauthenticated()
         .build()
         .map_err(|e| tls(&e))?;
-    // The authority goes along: who joins has its pin only.
+    // Send the CA certificate too: a joining client knows only its hash.
     let chain = vec![CertificateDer::from(own.certificate.clone()), CertificateDer::from(own.authority.clone())];
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -145,7 +142,7 @@ pub fn server_config(own: &PeerIdentity) -> Result<ServerConfig, AuthorityError>
         .with_single_cert(chain, PrivateKeyDer::Pkcs8(key.for_tls()))
         .map_err(|e| tls(&e))?;
     config.alpn_protocols = vec![b"h2".to_vec()];
-    // A resumed session would bring back a certificate that nobody looks at again.
+    // Disable session resumption, which would skip verifying the client certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
@@ -169,12 +166,12 @@ fn named(name: &str) -> DistinguishedName {
     distinguished
 }
 
-/// What the key is sealed with, so that it opens for this certificate alone.
+/// The associated data for encrypting the CA key, which binds the ciphertext to this certificate.
 fn label(certificate: &[u8]) -> BlobDigest {
     BlobDigest(format!("authority {}", proto::digest::sha256_hex(certificate)))
 }
 
-/// Certificates tell time in seconds.
+/// Converts wall time to an X.509 timestamp, in whole seconds.
 fn at(wall: Wall) -> time::OffsetDateTime {
     rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(wall.0 / 1_000)
 }

@@ -1,4 +1,4 @@
-//! Sees that there is an authority, and that this server's own certificate is renewed long before it ends.
+//! Creates the cluster's CA if there is none, and renews this server's certificate well before it expires.
 
 use proto::identity::{CertificateName, Subject};
 use proto::peer::PrivateKey;
@@ -20,15 +20,15 @@ use crate::raft::{Clock, PeerIdentity, Peers, ProposeError, RaftHandle};
 /// Pause before a proposal that failed is made again.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The authority, from the moment on at which this server knows it.
+/// Provides the cluster's CA once this server has received and decrypted it.
 #[derive(Debug, Clone)]
 pub struct AuthorityWatch(watch::Receiver<Option<Arc<Authority>>>);
 
 // === impl AuthorityWatch ===
 
 impl AuthorityWatch {
-    /// The one in State now, or the first there will be. `may_be_given`: other servers may tell a newer one, or give the key;
-    /// otherwise what does not open never will.
+    /// Loads the CA from State, or waits for it in the background. `may_be_given`: other servers may still supply a
+    /// missing sealing key or a newer State; without that, failing to decrypt the CA is fatal.
     pub fn follow(
         raft: RaftHandle,
         sealer: Arc<Sealer>,
@@ -61,13 +61,13 @@ impl AuthorityWatch {
         Ok(AuthorityWatch(receiver))
     }
 
-    /// It, if it is known.
+    /// The CA, or UNAVAILABLE if this server does not have it yet.
     pub fn now(&self) -> Result<Arc<Authority>, Status> {
         let known = self.0.borrow().clone();
         known.ok_or_else(|| Status::unavailable("this server does not know the cluster's authority yet; try again"))
     }
 
-    /// It, once it is known; `None`: it never will be.
+    /// Waits for the CA; `None` if loading it failed or the server stopped.
     pub async fn wait(&self) -> Option<Arc<Authority>> {
         let mut known = self.0.clone();
         let found = known.wait_for(Option::is_some).await.ok()?;
@@ -75,7 +75,7 @@ impl AuthorityWatch {
     }
 }
 
-/// The cluster's authority. Founds it if there is none and this server leads; waits otherwise.
+/// Waits for the cluster's CA, creating it if there is none and this server is the leader.
 async fn authority(raft: &RaftHandle, sealer: &Sealer, clock: &dyn Clock) -> Result<Arc<Authority>, AuthorityError> {
     let mut states = raft.state();
     let mut leadership = raft.leadership();
@@ -118,23 +118,22 @@ async fn authority(raft: &RaftHandle, sealer: &Sealer, clock: &dyn Clock) -> Res
     Err(AuthorityError::Tls("the log was closed".to_owned()))
 }
 
-/// What this server's certificates are made with.
+/// Issues and renews this server's own certificate.
 #[derive(Debug)]
 pub struct CertificateRenewal {
     pub authority: AuthorityWatch,
     pub raft: RaftHandle,
     pub clock: Arc<dyn Clock>,
-    /// Life of a certificate.
     pub life: Duration,
-    /// Who is shown it when this server calls.
+    /// Outgoing connections to other servers, which also present the certificate.
     pub peers: Arc<Peers>,
 }
 
 // === impl CertificateRenewal ===
 
 impl CertificateRenewal {
-    /// How this server's doors speak TLS from now on, for all time: a new key and certificate at about half the life of
-    /// each. `given`: the first, for a server that joins and does not know the authority yet.
+    /// Returns the listeners' TLS configuration, updated with a new key and certificate at about half of each lifetime.
+    /// `given` is the initial certificate of a joining server, which does not have the CA yet.
     pub async fn tls(
         self,
         given: Option<PeerIdentity>,
@@ -147,7 +146,7 @@ impl CertificateRenewal {
         };
         let (sender, receiver) = watch::channel(Arc::new(self.shown(first)?));
         tokio::spawn(async move {
-            // One that was given is replaced as soon as it can be: its end is not known here.
+            // Replace the certificate from enrolment as soon as possible: its expiry is not known here.
             let mut pause = if is_given { Duration::ZERO } else { renewal(self.life) };
             loop {
                 tokio::select! {
@@ -193,13 +192,13 @@ impl CertificateRenewal {
     }
 }
 
-/// When a certificate issued now ends: in whole seconds, as certificates tell time.
+/// The expiry of a certificate issued now, rounded down to whole seconds as in X.509.
 pub fn ends(now: Wall, life: Duration) -> Wall {
     let ms = u64::try_from(life.as_millis()).unwrap_or(u64::MAX);
     Wall(now.0.saturating_add(ms) / 1_000 * 1_000)
 }
 
-/// When the next one is due: between 40 and 60 hundredths of its life, so that not all are renewed at once.
+/// The delay until renewal: a random 40 to 60 % of the lifetime, so that servers do not all renew at once.
 fn renewal(life: Duration) -> Duration {
     let random = getrandom::u32().unwrap_or(u32::MAX / 2);
     life.mul_f64(0.4 + 0.2 * f64::from(random) / f64::from(u32::MAX))

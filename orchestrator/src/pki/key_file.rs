@@ -1,7 +1,7 @@
-//! The file of the sealing keys, outside the data directory, so that a stolen data directory or backup tells no secret.
+//! The sealing key file. It is outside the data directory, so a stolen data directory or backup reveals no secrets.
 //!
-//! One key is 32 bytes as they are, as every version has written it. While one takes the place of another there are several,
-//! as text: a line that says so, then `ID KEY` in hexadecimal digits for each. The file is replaced whole or not at all.
+//! A single key is stored as 32 raw bytes, as in all versions. During a rotation the file is text: a header line, then
+//! one hexadecimal `ID KEY` line per key. The file is replaced atomically.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read};
@@ -13,14 +13,13 @@ use zeroize::{Zeroize, Zeroizing};
 use super::seal::{KEY_BYTES, SealError, SealingKey, hex};
 use crate::disk;
 
-/// Most keys at once: one in use, one that takes its place, and those that are about to go.
+/// Enough for the current key, its successor, and retired keys not yet deleted.
 pub(super) const KEYS_MAX: usize = 4;
-/// The first line of a file with several.
+/// The first line of a file that holds several keys.
 const HEADER: &str = "wherry sealing keys 1";
-/// Longest file that is looked at, in bytes.
+/// A larger key file is rejected.
 const FILE_MAX_BYTES: u64 = 1024;
 
-/// The keys in a file.
 pub(super) fn read(path: &Path) -> Result<Vec<SealingKey>, SealError> {
     let fail = |source| SealError::File { path: path.to_owned(), verb: "read", source };
     let file = File::open(path).map_err(fail)?;
@@ -28,7 +27,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<SealingKey>, SealError> {
     if mode & 0o077 != 0 {
         return Err(SealError::Exposed { path: path.to_owned(), mode });
     }
-    // As much as there may be and one more: bytes that were moved to a larger place would stay behind.
+    // Allocate the maximum up front: a reallocation would leave a copy of the keys that is never zeroed.
     let mut bytes = Zeroizing::new(Vec::with_capacity(FILE_MAX_BYTES as usize + 1));
     file.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes).map_err(fail)?;
     parse(&bytes).ok_or_else(|| SealError::NotAKey { path: path.to_owned() })
@@ -48,7 +47,7 @@ fn parse(bytes: &[u8]) -> Option<Vec<SealingKey>> {
     is_sound.then_some(keys)
 }
 
-/// The id is that of the key, so that a changed digit is noticed.
+/// Parses an `ID KEY` line. The id is a hash of the key, so it also detects corruption.
 fn parse_line(line: &str) -> Option<SealingKey> {
     let (id, key) = line.split_once(' ')?;
     if key.len() != 2 * KEY_BYTES || !key.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')) {
@@ -79,9 +78,9 @@ fn written(keys: &[Arc<SealingKey>]) -> Zeroizing<Vec<u8>> {
     text
 }
 
-/// Puts these keys in the place of what is there. Blocks.
+/// Atomically replaces the file with these keys. Blocks.
 pub(super) fn write(path: &Path, keys: &[Arc<SealingKey>]) -> Result<(), SealError> {
-    // With its mode, so that nobody else reads what is written over it.
+    // Remove any leftover temporary file first: its permissions might let others read the new keys.
     clear(path)?;
     let (directory, name) = (directory_of(path), path.file_name().unwrap_or_default().to_string_lossy());
     let written = disk::create_private_dir(directory)
@@ -90,7 +89,7 @@ pub(super) fn write(path: &Path, keys: &[Arc<SealingKey>]) -> Result<(), SealErr
     written.map_err(|source| SealError::File { path: path.to_owned(), verb: "written", source })
 }
 
-/// Removes what a write that did not end has left.
+/// Removes the temporary file of an interrupted write.
 pub(super) fn clear(path: &Path) -> Result<(), SealError> {
     let beside = beside(path);
     match std::fs::remove_file(&beside) {
@@ -99,12 +98,12 @@ pub(super) fn clear(path: &Path) -> Result<(), SealError> {
     }
 }
 
-/// Writes the keys that a cluster has given to a server which joins. Another one is never written over.
+/// Stores the keys received when joining a cluster. Never overwrites a key that is not among them.
 pub fn keep_given(path: &Path, given: &[Zeroizing<Vec<u8>>]) -> Result<(), SealError> {
     let keys: Option<Vec<Arc<SealingKey>>> = given.iter().map(|key| SealingKey::read(key).map(Arc::new)).collect();
     let keys = keys.filter(|keys| (1..=KEYS_MAX).contains(&keys.len())).ok_or(SealError::NotGiven)?;
     if path.exists() {
-        // An answer that was lost on its way is asked for again; meanwhile there may be one more.
+        // A retried join may find the keys of the earlier attempt; a rotation may have added one since.
         let is_given = |present: &SealingKey| keys.iter().any(|key| key.id() == present.id());
         if !read(path).is_ok_and(|present| present.iter().all(is_given)) {
             return Err(SealError::AnotherIsThere { path: path.to_owned() });
@@ -119,7 +118,7 @@ fn beside(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
-/// Where a file is. The parent of a bare name is empty, which is no directory.
+/// The file's directory; `.` for a bare file name, whose `parent()` is empty.
 fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

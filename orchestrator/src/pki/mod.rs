@@ -1,7 +1,6 @@
-//! Keys: sealing of secrets, the cluster's authority, the servers' own certificates, and who a certificate is of.
+//! Cryptography: encryption of secrets (sealing), the cluster's CA, server certificates, and parsing peer certificates.
 //!
-//! Decides no rights (`access` does) and never writes State but by proposing the authority, once. Private keys leave it
-//! sealed or not at all.
+//! Authorization is in `access`. The only State change is creating the CA. Private keys are stored only encrypted.
 
 pub mod authority;
 pub mod certificates;

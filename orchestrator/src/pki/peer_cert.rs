@@ -1,4 +1,4 @@
-//! Who a certificate is of: the name and key in one that TLS has verified already.
+//! Extracts the identity and public key from a certificate that TLS has already verified.
 
 use proto::identity::CertificateName;
 use rustls::pki_types::CertificateDer;
@@ -6,15 +6,14 @@ use rustls::pki_types::CertificateDer;
 /// SubjectPublicKeyInfo of an Ed25519 key, up to its 32 bytes (RFC 8410).
 const ED25519_SPKI: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
-/// What a certificate says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerCert {
     pub name: CertificateName,
-    /// Its public key, 32 bytes.
+    /// The Ed25519 public key, 32 bytes.
     pub key: Vec<u8>,
 }
 
-/// Reads a leaf, DER. `None`: it is not one of ours.
+/// Parses a DER leaf certificate; `None` if it does not have the form that the cluster's CA issues.
 pub fn read(leaf: &[u8]) -> Option<PeerCert> {
     let der = CertificateDer::from(leaf);
     let certificate = webpki::EndEntityCert::try_from(&der).ok()?;

@@ -1,6 +1,6 @@
-//! One sealing key: seals secrets before they reach the log, opens them again, and says what their digests are.
+//! A sealing key: encrypts secrets before they enter the Raft log, decrypts them, and computes their keyed digests.
 //!
-//! Never reads or writes a file (`ring` does) and never shows its bytes but to who writes them down.
+//! File I/O is in `key_file`. The raw key is exposed only for storing it or sending it to another server.
 
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{Key, XChaCha20Poly1305, XNonce};
@@ -11,56 +11,47 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::engine::model::Content;
 
-/// Bytes of a key.
 pub(super) const KEY_BYTES: usize = 32;
-/// Bytes of a nonce.
 const NONCE_BYTES: usize = 24;
 
-/// Why a secret could not be sealed or opened.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
-    /// The key file cannot be read or made.
     #[error("the sealing key {path} cannot be {verb}: {source}")]
     File { path: PathBuf, verb: &'static str, source: std::io::Error },
-    /// The key file holds no key.
     #[error(
         "the sealing key {path} is neither {KEY_BYTES} random bytes nor several keys as a rotation writes them; restore \
          it from your backup"
     )]
     NotAKey { path: PathBuf },
-    /// Others may read the key.
     #[error("the sealing key {path} can be read by others (mode {mode:o}); run `chmod 600 {path}`")]
     Exposed { path: PathBuf, mode: u32 },
-    /// It was sealed with another key.
+    /// The content was encrypted with a key that this server does not have.
     #[error("content {digest} was sealed with key {key_id}, which is not the one in use; restore that key file")]
     OtherKey {
         digest: BlobDigest,
-        /// The key it needs.
+        /// The id of the missing key.
         key_id: String,
     },
-    /// What is to be sealed has to be with another key.
+    /// This server lacks the key that new content must be encrypted with.
     #[error("sealing key {0} is in use, and this server does not have it; it asks the leader for it")]
     NotHeld(String),
-    /// The file is full.
+    /// The key file already holds the maximum number of keys.
     #[error("the sealing key {path} holds {keys} keys already, of which none was given up yet; try again")]
     TooMany { path: PathBuf, keys: usize },
-    /// The bytes do not authenticate.
     #[error("content {digest} does not authenticate: it was changed after it was sealed")]
     Broken { digest: BlobDigest },
-    /// A server that joins was given none.
+    /// A joining server received no sealing key.
     #[error("the cluster gave no sealing key: its servers are older than this one; upgrade them first")]
     NotGiven,
-    /// A server that joins has one already.
+    /// A joining server's key file already holds a different key.
     #[error(
         "{path} holds another sealing key than the cluster's: name another file with --seal-key, or move that one away"
     )]
     AnotherIsThere { path: PathBuf },
-    /// The system gave no random bytes.
     #[error("the system gives no random bytes: {0}")]
     Random(String),
 }
 
-/// A key and its id.
 pub struct SealingKey {
     key: Zeroizing<[u8; KEY_BYTES]>,
     id: String,
@@ -81,7 +72,7 @@ impl SealingKey {
         Ok(SealingKey::of(key))
     }
 
-    /// The one with these bytes; `None`: they are no key.
+    /// Builds a key from raw bytes; `None` if the length is wrong or all bytes are equal.
     pub fn read(bytes: &[u8]) -> Option<SealingKey> {
         let key: [u8; KEY_BYTES] = bytes.try_into().ok()?;
         (!key.iter().all(|b| *b == key[0])).then(|| SealingKey::of(key))
@@ -97,17 +88,17 @@ impl SealingKey {
         read
     }
 
-    /// What it is called where it must not be shown.
+    /// A hash of the key that is safe to log and to store in State.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Itself, for the file and for another server.
+    /// The raw key, for the key file or for another server.
     pub fn bytes(&self) -> Zeroizing<Vec<u8>> {
         Zeroizing::new(self.key.to_vec())
     }
 
-    /// The address of a secret. It depends on this key, so that it does not tell a guessed content.
+    /// A secret's content address. The hash is keyed, so it cannot be used to confirm a guessed secret.
     pub fn digest(&self, content: &[u8]) -> BlobDigest {
         let mut inner = Sha256::new();
         inner.update(b"wherry secret digest, inner");
@@ -120,7 +111,7 @@ impl SealingKey {
         BlobDigest(hex(&outer.finalize()))
     }
 
-    /// What goes into the log for some content. It opens under this label only.
+    /// Encrypts `content` with `label` as associated data; decryption needs the same label.
     pub fn seal(&self, label: &BlobDigest, content: &[u8]) -> Result<Content, SealError> {
         let mut nonce = [0_u8; NONCE_BYTES];
         getrandom::fill(&mut nonce).map_err(|e| SealError::Random(e.to_string()))?;
@@ -130,7 +121,7 @@ impl SealingKey {
         Ok(Content::Sealed { key_id: self.id.clone(), nonce: nonce.to_vec(), bytes })
     }
 
-    /// What was sealed with it, in the clear.
+    /// Decrypts and authenticates content encrypted with this key.
     pub fn open(&self, label: &BlobDigest, nonce: &[u8], bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, SealError> {
         let broken = || SealError::Broken { digest: label.clone() };
         if nonce.len() != NONCE_BYTES {

@@ -1,7 +1,6 @@
-//! The sealing keys that this server holds: seals with the one that State says is in use, opens with whichever it takes.
+//! This server's keyring: encrypts with the key that State marks as current, and decrypts with any key it holds.
 //!
-//! Never logs content or keys. Called by `api` (seal), `dispatcher` (open), `authority`, and `rotation`, which alone says
-//! which keys are kept and forgotten.
+//! Never logs content or keys. Used by `api`, `dispatcher` and `authority`; only `rotation` adds or removes keys.
 
 use proto::id::BlobDigest;
 use proto::spec::BlobKind;
@@ -15,11 +14,11 @@ use super::seal::{SealError, SealingKey};
 use crate::engine::State;
 use crate::engine::model::{Blob, Content};
 
-/// All keys of this server. What is in memory is on disk, but for one that was drawn and is nowhere used yet.
+/// This server's sealing keys. All are also on disk, except a newly generated one that is not in use yet.
 pub struct Sealer {
     path: PathBuf,
     ring: RwLock<KeyRing>,
-    /// Ids of those on disk.
+    /// The ids of the keys in the key file.
     held: watch::Sender<Vec<String>>,
     /// Held while the file is written.
     writing: Mutex<()>,
@@ -37,7 +36,7 @@ impl std::fmt::Debug for Sealer {
     }
 }
 
-/// What the digest key is sealed as.
+/// The associated data used when encrypting the digest key.
 fn digest_label() -> BlobDigest {
     BlobDigest("digest key".to_owned())
 }
@@ -76,7 +75,7 @@ impl Sealer {
         self.ring().keys.iter().find(|key| key.id() == id).cloned()
     }
 
-    /// The one to seal with; `None`: nothing is sealed yet, and there is one only.
+    /// The key to encrypt with. `in_use` is `None` before anything was encrypted, when there is only one key.
     fn using(&self, in_use: Option<&str>) -> Result<Arc<SealingKey>, SealError> {
         let found = match in_use {
             Some(id) => self.key(id),
@@ -93,7 +92,7 @@ impl Sealer {
         Ok(std::iter::once(&first).chain(others).map(|key| key.bytes()).collect())
     }
 
-    /// The address of some content. A secret's depends on a key that stays when the sealing key goes: specs refer to it.
+    /// A blob's content address. Specs refer to it, so a secret's uses a digest key that survives key rotation.
     pub fn digest(&self, state: &State, kind: BlobKind, content: &[u8]) -> Result<BlobDigest, SealError> {
         match kind {
             BlobKind::Config => Ok(BlobDigest(proto::digest::sha256_hex(content))),
@@ -107,12 +106,12 @@ impl Sealer {
         SealingKey::read(&opened).map(Arc::new).ok_or_else(|| SealError::Broken { digest: digest_label() })
     }
 
-    /// What digests of secrets are made with, sealed with this key.
+    /// The key used for secrets' digests, encrypted with the sealing key `to`.
     pub fn digest_key_for(&self, state: &State, to: &str) -> Result<Content, SealError> {
         self.using(Some(to))?.seal(&digest_label(), &self.digest_key(state)?.bytes())
     }
 
-    /// What goes into the log for some content, sealed with this key.
+    /// The form of a blob stored in the Raft log: configs in plaintext, secrets encrypted with the key `in_use`.
     pub fn seal(
         &self,
         in_use: Option<&str>,
@@ -126,12 +125,12 @@ impl Sealer {
         }
     }
 
-    /// The content of a blob in the clear.
+    /// A blob's plaintext.
     pub fn unseal(&self, blob: &Blob) -> Result<Zeroizing<Vec<u8>>, SealError> {
         self.open_sealed(&blob.digest, &blob.content)
     }
 
-    /// What was sealed under this label, in the clear.
+    /// Decrypts `content` with whichever key encrypted it; `label` is the associated data.
     pub fn open_sealed(&self, label: &BlobDigest, content: &Content) -> Result<Zeroizing<Vec<u8>>, SealError> {
         match content {
             Content::Plain { bytes } => Ok(Zeroizing::new(bytes.clone())),
@@ -142,14 +141,14 @@ impl Sealer {
         }
     }
 
-    /// The same content, sealed with another key.
+    /// Re-encrypts `content` with the key `to`.
     pub fn reseal(&self, label: &BlobDigest, content: &Content, to: &str) -> Result<Content, SealError> {
         let opened = self.open_sealed(label, content)?;
         self.using(Some(to))?.seal(label, &opened)
     }
 
-    /// Draws a key that may take the place of the one in use; it is nowhere but in memory. Asked again, it is the same one
-    /// until it is kept, unless it is one of those that are `retired`.
+    /// Generates the next key, in memory only, and returns its id. Repeated calls return the same key until it is
+    /// stored with `keep` or is `retired`.
     pub fn draw(&self, retired: impl Fn(&str) -> bool) -> Result<String, SealError> {
         let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(drawn) = ring.drawn.as_ref().filter(|drawn| !retired(drawn.id())) {
@@ -161,12 +160,12 @@ impl Sealer {
         Ok(id)
     }
 
-    /// The drawn key, if it is this one.
+    /// The key generated by `draw`, if it has this id.
     pub fn drawn(&self, id: &str) -> Option<Arc<SealingKey>> {
         self.ring().drawn.clone().filter(|drawn| drawn.id() == id)
     }
 
-    /// Takes a key in; it is on disk when this returns. Blocks.
+    /// Adds a key and writes it to disk. Blocks.
     pub fn keep(&self, key: Arc<SealingKey>) -> Result<(), SealError> {
         self.replace(|keys| {
             if keys.iter().all(|present| present.id() != key.id()) {
@@ -175,17 +174,17 @@ impl Sealer {
         })
     }
 
-    /// Gives keys up, in the file and in memory. Blocks.
+    /// Deletes keys from the file and from memory. Blocks.
     pub fn forget(&self, ids: &[String]) -> Result<(), SealError> {
         self.replace(|keys| keys.retain(|key| !ids.iter().any(|id| id == key.id())))
     }
 
-    /// Writes the file, and only then is it so.
+    /// Applies `change` to the keys: on disk first, then in memory.
     fn replace(&self, change: impl FnOnce(&mut Vec<Arc<SealingKey>>)) -> Result<(), SealError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut keys = self.ring().keys.clone();
         change(&mut keys);
-        // The last one is never given up, whatever is said.
+        // Never delete the last key.
         if keys.is_empty() || ids(&keys) == *self.held.borrow() {
             return Ok(());
         }

@@ -1,13 +1,12 @@
-//! The two clocks of this room, as an argument: a simulation brings its own.
+//! Monotonic and wall clocks behind a trait, so that a simulation can replace them.
 //!
-//! What enters the log comes from here; only the measuring of syncs (`meter`) looks at the machine itself. Called by `leadership` and `proposer`.
+//! All timestamps in the log come from here; only sync latency (`meter`) is measured with the system clock directly.
 
 use std::fmt::Debug;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use proto::revision::Wall;
 
-/// Where time comes from.
 pub trait Clock: Debug + Send + Sync + 'static {
     /// Milliseconds since some moment of this process; never goes back.
     fn monotonic_ms(&self) -> u64;
@@ -15,7 +14,6 @@ pub trait Clock: Debug + Send + Sync + 'static {
     fn wall(&self) -> Wall;
 }
 
-/// The machine's clocks.
 #[derive(Debug)]
 pub struct SystemClock {
     origin: Instant,

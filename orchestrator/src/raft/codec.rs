@@ -1,4 +1,4 @@
-//! How anything of this room looks on disk: a self-describing, checksummed frame.
+//! The on-disk encoding of Raft data: a versioned, checksummed frame.
 //!
 //! `[format: 1 byte][State version: u32, little endian][MessagePack with named fields][CRC32: u32, little endian]`
 //!
@@ -16,23 +16,15 @@ pub const FORMAT: u8 = 1;
 const HEADER_BYTES: usize = 1 + 4;
 const TRAILER_BYTES: usize = 4;
 
-/// Why bytes could not be turned into what they stand for, or the reverse.
+/// Why a frame could not be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// Shorter than the smallest frame.
     #[error("only {len} bytes are left of a record, the rest is missing")]
-    Truncated {
-        /// Bytes found.
-        len: usize,
-    },
+    Truncated { len: usize },
     /// The content is not what was written.
     #[error("checksum is {found:08x} where {expected:08x} was written: the bytes were changed after they were stored")]
-    Checksum {
-        /// What was written.
-        expected: u32,
-        /// What the bytes add up to.
-        found: u32,
-    },
+    Checksum { expected: u32, found: u32 },
     /// The frame's format is unknown.
     #[error("written by a newer version of wherry (format {found}, this one knows {FORMAT}); upgrade this server")]
     NewerFormat { found: u8 },
@@ -41,19 +33,15 @@ pub enum CodecError {
         "written by a newer version of wherry (state version {found}, this one knows {STATE_VERSION}); upgrade this server"
     )]
     Newer { found: u32 },
-    /// Whole, of a known version, and yet not understood.
+    /// The checksum and version are valid, but the content cannot be decoded.
     #[error("not understood ({cause}), so it was written by a newer version of wherry; upgrade this server")]
-    Unknown {
-        /// What the decoder stumbled over.
-        cause: String,
-    },
-    /// A value that cannot be written.
+    Unknown { cause: String },
     #[error("cannot be encoded: {cause}")]
     Encode { cause: String },
 }
 
 impl CodecError {
-    /// Whether the bytes are broken, as opposed to sound but too new.
+    /// Whether the bytes are corrupt, as opposed to valid but too new.
     pub fn is_damage(&self) -> bool {
         matches!(self, CodecError::Truncated { .. } | CodecError::Checksum { .. })
     }
@@ -70,7 +58,7 @@ pub fn seal<T: Serialize>(version: u32, body: &T) -> Result<Vec<u8>, CodecError>
     Ok(frame)
 }
 
-/// What a frame holds, its header in front, if it is still what was written.
+/// Verifies the checksum and returns the frame without it.
 pub(super) fn intact(frame: &[u8]) -> Result<&[u8], CodecError> {
     if frame.len() < HEADER_BYTES + TRAILER_BYTES {
         return Err(CodecError::Truncated { len: frame.len() });

@@ -1,11 +1,10 @@
-//! Commands that a server is asked for that does not lead, on their way into the leader's log: many in one message.
+//! Forwards commands from a follower to the leader, batching many into one message.
 //!
-//! Never decides who may ask: the leader's door looks at that once more before anything comes to `take`. Fed by
-//! `RaftHandle::propose_for`.
+//! Does no authorization; the leader rechecks each command's caller. Fed by `RaftHandle::propose_for`.
 //!
 //! # Guarantees
-//! What is not answered is never taken for done, nor for not done: a command under a request id is asked for again, of whoever
-//! leads then, and recognised; the outcome of another is unknown.
+//! If the leader does not respond, a command with a request id is retried on the current leader, which deduplicates it.
+//! For a command without one, the outcome is reported as unknown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use super::network::{Transport, TransportError};
 use super::peer::Peer;
 use super::wire::{ForwardError, ForwardedCommand, ForwardedCommands, Requester};
 
-/// Messages under way at once: the next fills while these wait for the disks of a majority.
+/// Maximum batches in flight. The next batch fills while these wait to commit.
 const UNDER_WAY: usize = 4;
 
 impl From<ProposeError> for ForwardError {
@@ -43,12 +42,12 @@ impl From<ForwardError> for ProposeError {
     }
 }
 
-/// One that waits to be passed on.
+/// A command queued for forwarding.
 #[derive(Debug)]
 pub(super) struct PendingCommand {
     pub(super) requester: Requester,
     pub(super) proposal: Proposal,
-    /// It has a request id: asked for twice it happens once.
+    /// The command has a request id, so retrying it is safe.
     pub(super) is_recognised: bool,
 }
 
@@ -70,7 +69,7 @@ impl From<&PendingCommand> for ForwardedCommand {
     }
 }
 
-/// Passes on what comes until nobody can ask any more.
+/// The task that forwards queued commands until all senders are dropped.
 pub(super) struct CommandForwarder {
     pub(super) inbox: Inbox<PendingCommand>,
     pub(super) transport: Arc<dyn Transport>,
@@ -85,7 +84,7 @@ impl CommandForwarder {
     pub(super) async fn run(mut self) {
         let permits = Arc::new(Semaphore::new(UNDER_WAY));
         while let Some(first) = self.inbox.first().await {
-            // What comes while there is no room goes with it.
+            // Commands that arrive while waiting for a permit join this batch.
             let Ok(permit) = permits.clone().acquire_owned().await else { return };
             let waiting = self.inbox.with_others(first);
             let leader = self.leadership.borrow().leader().cloned();
@@ -115,7 +114,7 @@ async fn pass(
         Ok(became) if became.each.len() == commands => {
             meter.count_passed_on(commands as u64);
             for (waiting, became) in waiting.into_iter().zip(became.each) {
-                // A caller that gave up has been told that the outcome is unknown.
+                // Sending fails only if the caller timed out, and it has then reported an unknown outcome.
                 let _ = waiting.proposal.answer.send(became.map_err(ProposeError::from));
             }
         }

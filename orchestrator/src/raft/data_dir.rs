@@ -21,7 +21,7 @@ pub(super) struct DataDir {
     _lock: File,
 }
 
-/// Held by everything that has files open: when the last one is done, the lock goes, and whoever waits is told.
+/// Shared by everything with open files. Dropping the last reference unlocks the directory and signals shutdown.
 #[derive(Debug)]
 pub(super) struct Guard {
     _dir: DataDir,

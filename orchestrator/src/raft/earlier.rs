@@ -1,7 +1,6 @@
-//! The log as releases before it kept it, in sled: read once, when a server of before opens its directory.
+//! Reads the sled-based Raft log of older releases, once, so that `log_store` can migrate it to redb.
 //!
-//! The only file that knows sled. Never writes there, but for what sled does by itself when it opens. Called by
-//! `log_store`.
+//! The only module that uses sled. Writes no records, though sled itself may write when it opens.
 
 use std::fs;
 use std::io;
@@ -15,21 +14,21 @@ use crate::disk;
 const DATABASE_FILE: &str = "db";
 const CACHE_BYTES: u64 = 16 << 20;
 
-/// Frames as they are on disk: nothing in them is looked at here.
+/// The old log's raw frames, not decoded.
 #[derive(Debug, Default)]
 pub(super) struct Earlier {
-    /// Single records by name.
+    /// Metadata records, such as the vote, by name.
     pub(super) records: Vec<(String, Vec<u8>)>,
     /// Entries by index.
     pub(super) entries: Vec<(u64, Vec<u8>)>,
 }
 
-/// Whether there is such a log.
+/// Whether `dir` contains a sled log.
 pub(super) fn exists(dir: &Path) -> bool {
     fs::metadata(dir.join(DATABASE_FILE)).is_ok_and(|file| file.len() > 0)
 }
 
-/// All of it; damage is refused, nothing is repaired. Blocks.
+/// Reads the whole sled log. Corruption is an error and is not repaired. Blocks.
 pub(super) fn read(dir: &Path) -> Result<Earlier, RaftError> {
     remove_unfinished(dir).map_err(RaftError::io("clean", dir))?;
     let unusable = |e: sled::Error| {
@@ -54,7 +53,7 @@ pub(super) fn read(dir: &Path) -> Result<Earlier, RaftError> {
     Ok(earlier)
 }
 
-/// Takes it away, once the log that follows it is durable. Blocks.
+/// Deletes the sled files. Call only after the migrated log is durable. Blocks.
 pub(super) fn remove(dir: &Path) -> io::Result<()> {
     for name in disk::names(dir)? {
         if name == DATABASE_FILE || name == "conf" || name.starts_with("snap.") {
@@ -81,7 +80,7 @@ fn remove_unfinished(dir: &Path) -> io::Result<()> {
 pub(super) mod tests {
     use super::*;
 
-    /// Writes a log as a release of before would have.
+    /// Writes a sled log in the format of older releases.
     pub(in crate::raft) fn write(dir: &Path, earlier: &Earlier) {
         let database = sled::Config::new().path(dir).flush_every_ms(None).open().unwrap();
         let (meta, log) = (database.open_tree("meta").unwrap(), database.open_tree("log").unwrap());

@@ -1,4 +1,4 @@
-//! What can go wrong in this room, in words for the person who has to act.
+//! Errors of the Raft layer, worded for the operator who has to fix them.
 //!
 //! Used by every file here; shown by `server` and `api`.
 
@@ -10,13 +10,12 @@ use proto::id::ServerId;
 use super::codec::CodecError;
 use super::peer::Peer;
 
-/// Why the log cannot be opened, or has been lost.
+/// Why the Raft log cannot be opened or has stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftError {
-    /// Someone else holds the directory.
     #[error("data directory {} is in use by another process; stop that server, or choose another --data-dir", dir.display())]
     InUse { dir: PathBuf },
-    /// The identity is there, its store is not.
+    /// The `server-id` file exists, but the Raft log is missing.
     #[error(
         "{} belongs to server {id}, but its log in {} is gone or empty: a server that lost its log cannot come back under its old id. \
          Restore the directory from a backup, or remove the server from the cluster (ctl server remove {id}), empty the directory and let it join anew",
@@ -28,36 +27,28 @@ pub enum RaftError {
         store: PathBuf,
         id: ServerId,
     },
-    /// The identity and the store are of two servers.
+    /// The `server-id` file and the Raft log belong to different servers.
     #[error(
         "{} says server {file}, but the log in {} was written by server {stored}: two directories were mixed, or the file is damaged. \
          Restore what belongs together from a backup",
         file_path.display(), store.display()
     )]
     Mixed {
-        /// The file with the id.
         file_path: PathBuf,
-        /// The id in it.
+        /// The id in the `server-id` file.
         file: ServerId,
-        /// Where the log is.
         store: PathBuf,
         /// The id in the log.
         stored: ServerId,
     },
-    /// The file with the id cannot be read as one.
+    /// The `server-id` file cannot be parsed.
     #[error("{} holds no server id ({cause}); restore it from a backup, or remove it: the log beside it knows the id", path.display())]
-    BadIdentity {
-        path: PathBuf,
-        /// Why it is not an id.
-        cause: String,
-    },
-    /// A file operation failed.
+    BadIdentity { path: PathBuf, cause: String },
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    /// The database refuses to open, or to answer.
+    /// The database cannot be opened or read.
     #[error("the log's database in {} cannot be opened ({cause}); nothing was changed. {REPLACE_SERVER}", path.display())]
     Database { path: PathBuf, cause: String },
-    /// A record of the log is broken.
     #[error("{what} of the log in {} is damaged: {cause}. Nothing was changed. {REPLACE_SERVER}", path.display())]
     Damaged {
         /// The database's directory.
@@ -65,7 +56,7 @@ pub enum RaftError {
         what: String,
         cause: String,
     },
-    /// A record is sound, and newer than this binary.
+    /// A record is intact but was written by a newer version.
     #[error("{what} in {} was {source}", path.display())]
     Newer {
         /// The database's or snapshot's path.
@@ -74,36 +65,28 @@ pub enum RaftError {
         /// Found and known version.
         source: CodecError,
     },
-    /// No snapshot from which the log leads on.
+    /// No usable snapshot covers the purged part of the log.
     #[error("snapshot {} is unusable ({cause}), and the log does not reach back far enough to do without it. {REPLACE_SERVER}", path.display())]
     SnapshotLost {
         /// The newest snapshot, or the directory if there is none.
         path: PathBuf,
-        /// What is wrong with it.
         cause: String,
     },
     /// Snapshots without the log that they belong to.
     #[error("{} holds snapshots, but there is no log beside it. {REPLACE_SERVER}", path.display())]
-    StraySnapshots {
-        /// The directory of snapshots.
-        path: PathBuf,
-    },
-    /// Bootstrap of a server that is part of a cluster.
+    StraySnapshots { path: PathBuf },
     #[error("this server already belongs to a cluster; start it without --bootstrap")]
     AlreadyInitialised,
-    /// A change of the members was refused.
     #[error("the members cannot be changed: {cause}")]
     Membership { cause: String },
-    /// Settings that contradict each other.
     #[error("raft settings are unusable: {cause}")]
     Settings { cause: String },
-    /// The log cannot go on; the process has to end.
+    /// Raft cannot continue; the process must exit.
     #[error("the log has stopped: {cause}")]
     Fatal {
         /// The first error.
         cause: String,
     },
-    /// It was shut down.
     #[error("the log was shut down")]
     Stopped,
 }
@@ -117,7 +100,7 @@ impl RaftError {
         move |source| RaftError::Io { action, path, source }
     }
 
-    /// The right refusal for a record that could not be decoded.
+    /// Classifies a decoding error as corruption or as data from a newer version.
     pub(super) fn undecodable(path: &Path, what: String, source: CodecError) -> RaftError {
         let path = path.to_owned();
         if source.is_damage() {
@@ -134,19 +117,19 @@ pub enum ProposeError {
     /// Nothing was written: ask the leader.
     #[error("this server does not lead{}", hint(leader.as_ref()))]
     NotLeader {
-        /// Who does, if known.
+        /// The current leader, if known.
         leader: Option<Peer>,
     },
-    /// It may have been written, or may yet be; resending under the same request id is safe.
+    /// The command may or may not commit. Retrying with the same request id is safe.
     #[error("the outcome is unknown ({cause}); ask again under the same request id")]
     Unknown { cause: String },
-    /// Nothing was written: one entry cannot hold it.
+    /// Nothing was written: the command does not fit into one log entry.
     #[error("the command has {bytes} bytes, at most {max} fit into a log entry; split it")]
     TooLarge { bytes: usize, max: usize },
-    /// Nothing was written: who asks may not, or not any more, as the leader knows it.
+    /// Nothing was written: the leader found that the caller lacks permission.
     #[error("{why}")]
     Forbidden {
-        /// It is known who that is.
+        /// True if the caller is authenticated but not authorized.
         is_known: bool,
         why: String,
     },
@@ -155,19 +138,17 @@ pub enum ProposeError {
     Stopped,
 }
 
-/// Why a read cannot be promised to be current.
+/// Why a linearizable read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// Ask the leader.
     #[error("this server does not lead{}", hint(leader.as_ref()))]
     NotLeader {
-        /// Who does, if known.
+        /// The current leader, if known.
         leader: Option<Peer>,
     },
     /// A majority did not answer in time.
     #[error("a majority of the servers did not answer ({cause}); try again")]
     NoQuorum { cause: String },
-    /// This server is going down.
     #[error("the log was shut down")]
     Stopped,
 }

@@ -1,4 +1,4 @@
-//! The first error of a disk, remembered for good: nothing is written after it, and the process is told to end.
+//! Latches the first disk error. After it nothing more is written, and the process is expected to exit.
 //!
 //! Never clears, never retries. Set by `log_store` and `state_machine`, awaited by `handle::lost`.
 
@@ -16,7 +16,7 @@ impl Fault {
         Fault(Arc::new(watch::Sender::new(None)))
     }
 
-    /// Remembers the cause if it is the first, and gives it back as openraft wants it.
+    /// Records the error if it is the first, and converts it to openraft's error type.
     pub(super) fn report(&self, cause: impl ToString) -> AnyError {
         let cause = cause.to_string();
         self.0.send_if_modified(|first| {
@@ -30,12 +30,11 @@ impl Fault {
         AnyError::error(cause)
     }
 
-    /// The first cause, if there was one.
     pub(super) fn cause(&self) -> Option<String> {
         self.0.borrow().clone()
     }
 
-    /// Refuses once there was an error.
+    /// Fails if a disk error has been recorded.
     pub(super) fn check(&self) -> Result<(), AnyError> {
         match self.cause() {
             Some(cause) => Err(AnyError::error(cause)),
@@ -43,7 +42,7 @@ impl Fault {
         }
     }
 
-    /// Resolves with the first cause.
+    /// Waits for the first disk error.
     pub(super) async fn wait(&self) -> String {
         let mut seen = self.0.subscribe();
         // Cannot fail: the sending half is ours.
@@ -52,7 +51,7 @@ impl Fault {
     }
 }
 
-/// Locks; a panic of another holder does not make plain data unusable.
+/// Locks a mutex, ignoring poisoning: the guarded data stays valid after a panic.
 pub(super) fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

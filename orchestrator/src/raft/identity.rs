@@ -1,7 +1,7 @@
-//! Whose directory this is: the file `server-id`, and the rule that an id never outlives its log.
+//! The `server-id` file, and the rule that a server which lost its Raft log must not reuse its id.
 //!
-//! The id is born in the log store and copied to the file after it, so a file without its store means a lost log.
-//! Never draws an id while an old one is about. Called by `opening`.
+//! The id is written to the log store first and to the file second, so a file without a store means a lost log. A new
+//! id is generated only if neither has one. Called by `opening`.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -37,7 +37,7 @@ impl DataDir {
         }
     }
 
-    /// Refuses before a new, empty log could take the place of a lost one.
+    /// Fails if there is an id file but no log. Call before opening the store, which would create an empty log.
     pub(super) fn refuse_lost_log(&self) -> Result<(), RaftError> {
         match self.written_id()? {
             Some(id) if !LogStore::exists(&self.log_dir()) => Err(self.wiped(id)),
@@ -45,7 +45,7 @@ impl DataDir {
         }
     }
 
-    /// Agrees file and store on one id; a new server gets `fresh`, or a random one.
+    /// Returns the id that file and store agree on. A new server gets `fresh`, or a random id.
     pub(super) fn settle(&self, store: &LogStore, fresh: Option<ServerId>) -> Result<ServerId, RaftError> {
         match (self.written_id()?, store.server_id()) {
             (Some(file), Some(stored)) if file == stored => Ok(stored),

@@ -1,6 +1,6 @@
-//! Commands that wait to go on together: as many as an entry of the log holds.
+//! A queue of commands that is drained in batches, each small enough for one log entry.
 //!
-//! Never waits for more than the first. Used by `proposer` and `command_forwarding`.
+//! Never delays a command to fill a batch. Used by `proposer` and `command_forwarding`.
 
 use proto::limits::{BATCH_MAX_BYTES, BATCH_MAX_COMMANDS};
 use tokio::sync::{mpsc, oneshot};
@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::error::ProposeError;
 use super::type_config::{Applied, Encoded};
 
-/// One command on its way into the log.
+/// An encoded command and the channel for its result.
 #[derive(Debug)]
 pub(super) struct Proposal {
     pub(super) version: u32,
@@ -22,11 +22,11 @@ impl AsRef<Proposal> for Proposal {
     }
 }
 
-/// What waits, in order.
+/// A FIFO queue of pending proposals.
 #[derive(Debug)]
 pub(super) struct Inbox<T> {
     receiver: mpsc::Receiver<T>,
-    /// It did not fit any more.
+    /// A proposal that did not fit into the previous batch.
     left_over: Option<T>,
 }
 
@@ -37,7 +37,7 @@ impl<T: AsRef<Proposal>> Inbox<T> {
         Inbox { receiver, left_over: None }
     }
 
-    /// The next one; `None` once nobody can ask any more.
+    /// Waits for the next proposal; `None` once all senders are dropped.
     pub(super) async fn first(&mut self) -> Option<T> {
         match self.left_over.take() {
             Some(first) => Some(first),
@@ -45,7 +45,7 @@ impl<T: AsRef<Proposal>> Inbox<T> {
         }
     }
 
-    /// With it, what is waiting, up to the limits of an entry. Who gave up waiting is left out.
+    /// Batches `first` with queued proposals, up to an entry's limits. Skips those whose caller has given up.
     pub(super) fn with_others(&mut self, first: T) -> Vec<T> {
         let mut bytes = first.as_ref().encoded.0.len();
         let mut together = vec![first];
@@ -65,7 +65,7 @@ impl<T: AsRef<Proposal>> Inbox<T> {
     }
 }
 
-/// Answers all of them alike.
+/// Fails all the proposals with the same error.
 pub(super) fn answer_all<T: Into<Proposal>>(proposals: Vec<T>, error: &ProposeError) {
     for proposal in proposals {
         let _ = proposal.into().answer.send(Err(error.clone()));

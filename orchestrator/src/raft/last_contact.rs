@@ -1,6 +1,6 @@
-//! Who was heard when: a leader by this server (or a candidate that it promised its vote), and others when they answered.
+//! Tracks when this server last heard from a leader (or granted a vote), and when each peer last responded.
 //!
-//! Never decides. Touched by `peer_door` and `network`, read by `canvass` and `members`.
+//! Updated by `peer_door` and `network`, read by `pre_vote` and `members`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::fault::held;
 
-/// Shared by who hears and who asks.
+/// When this server last heard from a leader or granted a vote. Clones share the value.
 #[derive(Debug, Clone)]
 pub(super) struct LastContact(Arc<Mutex<Instant>>);
 
@@ -21,12 +21,12 @@ impl LastContact {
         LastContact(Arc::new(Mutex::new(Instant::now())))
     }
 
-    /// A leader was heard.
+    /// Resets the election timer.
     pub(super) fn touch(&self) {
         *held(&self.0) = Instant::now();
     }
 
-    /// For how long none was.
+    /// Time since the last contact.
     pub(super) fn silence(&self) -> Duration {
         held(&self.0).elapsed()
     }
@@ -42,17 +42,16 @@ pub(super) struct Answers {
 // === impl Answers ===
 
 impl Answers {
-    /// Nobody has been asked yet.
     pub(super) fn none() -> Answers {
         Answers { since: Instant::now(), last: Arc::default() }
     }
 
-    /// It answered.
+    /// Records a response from server `id`.
     pub(super) fn touch(&self, id: u64) {
         held(&self.last).insert(id, Instant::now());
     }
 
-    /// For how long it has not: one that never did, since this server was opened.
+    /// Time since server `id` last responded, or since startup if it never has.
     pub(super) fn silence(&self, id: u64) -> Duration {
         held(&self.last).get(&id).unwrap_or(&self.since).elapsed()
     }

@@ -1,7 +1,7 @@
-//! Whether this server leads, and what time it is in the cluster while it does.
+//! Publishes whether this server is the leader, and provides cluster time while it is.
 //!
-//! Leading is announced only after an entry of this very leadership has been applied: until then State may lack what
-//! was acknowledged before. Never acts on leading: the rooms that do watch `RaftHandle::leadership`.
+//! Leadership is announced only after an entry of the current term has been applied; until then State may lack
+//! acknowledged writes. Other modules watch it through `RaftHandle::leadership`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::engine::State;
 /// Who leads, as far as this server knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Leadership {
-    /// This server does, and its State holds everything that was ever acknowledged.
+    /// This server is the leader, and its State includes every acknowledged write.
     Leading(RaftTerm),
-    /// Another does, or nobody.
+    /// Another server is the leader, or none is known.
     Following { leader: Option<Peer> },
 }
 
@@ -34,7 +34,7 @@ impl Leadership {
         }
     }
 
-    /// Whom to ask instead.
+    /// The leader, if it is another server.
     pub fn leader(&self) -> Option<&Peer> {
         match self {
             Leadership::Leading(_) => None,
@@ -43,17 +43,17 @@ impl Leadership {
     }
 }
 
-/// One leadership of this server.
+/// A term in which this server is the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftTerm {
     pub term: u64,
-    /// Cluster time at which it began: State's clock at that moment.
+    /// Cluster time when this server became the leader, taken from State's clock.
     pub since: Time,
     began_ms: u64,
 }
 
 impl RaftTerm {
-    /// One that begins now.
+    /// Starts the term's clock at cluster time `since`.
     pub(crate) fn begin(term: u64, since: Time, clock: &dyn Clock) -> RaftTerm {
         RaftTerm { term, since, began_ms: clock.monotonic_ms() }
     }
@@ -64,12 +64,12 @@ impl RaftTerm {
     }
 }
 
-/// A leader that no majority has answered for so long does not lead: others may have elected one meanwhile.
+/// A leader without a quorum's response for this long stops acting as one: another may have been elected.
 const CUT_OFF_MS: u64 = 1_000;
-/// Between two attempts to pass the barrier; they fail only while leadership is being lost.
+/// Delay before retrying the barrier write, which fails only while leadership is being lost.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// What openraft's metrics say about leading.
+/// This server's role according to openraft's metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum RaftView {
     Leader { term: u64 },
@@ -82,14 +82,14 @@ fn look(metrics: &openraft::RaftMetrics<u64, openraft::BasicNode>) -> RaftView {
     if metrics.state == ServerState::Leader && metrics.running_state.is_ok() && !is_cut_off {
         return RaftView::Leader { term: metrics.current_term };
     }
-    // A leader that no longer is one still names itself until it hears of another.
+    // A deposed leader's metrics still name it as the leader until it hears from the new one.
     let other = metrics.current_leader.filter(|id| *id != metrics.id);
     let node = |id: u64| metrics.membership_config.membership().get_node(&id).cloned();
     let leader = other.map(|id| Peer { id: ServerId(id), address: node(id).map(|n| n.addr).unwrap_or_default() });
     RaftView::Follower { leader }
 }
 
-/// Follows openraft until it ends.
+/// Publishes leadership changes from openraft's metrics until openraft stops.
 pub(super) async fn follow(
     raft: Raft,
     state: watch::Receiver<Arc<State>>,
@@ -110,7 +110,7 @@ pub(super) async fn follow(
                 } else {
                     tokio::time::sleep(RETRY).await;
                 }
-                // What changed meanwhile is looked at next.
+                // The metrics may have changed during the barrier write, so read them again.
                 metrics.mark_changed();
             }
             RaftView::Follower { leader } => announce(&leadership, Leadership::Following { leader: leader.clone() }),
@@ -123,7 +123,7 @@ pub(super) async fn follow(
     }
 }
 
-/// Whether an entry of this leadership was applied before the leadership ended.
+/// Writes an empty entry. Returns true if it was applied and this server still leads in the same term.
 async fn passes_barrier(raft: &Raft, seen: &RaftView) -> bool {
     let mut metrics = raft.metrics();
     let written = tokio::select! {

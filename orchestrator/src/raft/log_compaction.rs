@@ -1,8 +1,7 @@
-//! When a snapshot is due by bytes, and how much log may go.
+//! Log compaction: triggers snapshots by log size and purges old entries.
 //!
-//! openraft itself takes a snapshot after a number of entries. The log is cut here, not there: it must reach back to the
-//! older of the two kept snapshots, or a damaged one could not be survived. Never touches the disk itself.
-//! Started by `opening`.
+//! openraft triggers snapshots by entry count. Purging is decided here because the log must reach back to the older of
+//! the two retained snapshots, in case the newer is corrupt. Does no I/O itself. Started by `opening`.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use super::options::SnapshotRule;
 use super::snapshot::Snapshots;
 use super::type_config::Raft;
 
-/// Follows openraft until it ends.
+/// Triggers snapshots and purges as the log grows, until openraft stops.
 pub(super) async fn follow(raft: Raft, snapshots: Snapshots, meter: Arc<Meter>, rule: SnapshotRule) {
     let mut metrics = raft.metrics();
     let mut cut_upto = None;
@@ -42,7 +41,7 @@ pub(super) async fn follow(raft: Raft, snapshots: Snapshots, meter: Arc<Meter>, 
     }
 }
 
-/// The last index that may go, given the first index that each kept snapshot does not cover, oldest first.
+/// The last index that may be purged, given the first index after each retained snapshot, oldest first.
 fn cuttable(next_indexes: &[u64], keep: u64) -> Option<u64> {
     let [older, .., newest] = next_indexes else { return None };
     (*older).min(newest.saturating_sub(keep)).checked_sub(1)

@@ -1,15 +1,13 @@
-//! Vote and log on disk: the only file that knows redb.
+//! Durable storage of the Raft log and vote, in redb.
 //!
 //! # Guarantees
-//! What is acknowledged is a committed transaction, through `fdatasync`. One transaction for each call of openraft. All
-//! pages are checked against their sums when the log is opened. After the first error nothing more is written. A log that
-//! lost its end, by whatever, shows by the `mark`.
+//! Each write from openraft is one transaction, acknowledged only after `fdatasync`. All page checksums are verified on
+//! open. After the first error nothing more is written. `sync_marker` detects a log that has lost its tail.
 //!
 //! # Caveats
-//! The committed pointer is written along with the next entry: after a crash it may lie behind, never ahead.
+//! The commit index is persisted with the next write, so after a crash it may be behind, but never ahead.
 //!
-//! Never decides what to store, never repairs: a damaged log is refused. A log of `earlier` releases is taken over. Called by
-//! openraft, opened by `opening`.
+//! A corrupt log is refused, never repaired. An older release's sled log is migrated on open (see `earlier`).
 
 mod storage;
 
@@ -41,13 +39,13 @@ use crate::disk;
 
 /// Bytes of the page cache: the log is read from memory (`recent`), so it may be small.
 const CACHE_BYTES: usize = 16 << 20;
-/// How long to wait for an earlier store of this process to let go of its files.
+/// How long to wait for a previous `LogStore` in this process to release the database.
 const LOCK_PATIENCE: Duration = Duration::from_secs(3);
 
 const DATABASE_FILE: &str = "log.redb";
 /// Entries by index, as frames.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// Single records by name, as frames.
+/// Metadata records, such as the vote, by name.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
@@ -60,7 +58,7 @@ pub(super) struct LogStore {
     store: Arc<Store>,
     fault: Fault,
     meter: Arc<Meter>,
-    /// First index that no durable snapshot covers; the log is cut only below it.
+    /// First index that no durable snapshot covers; only entries below it may be purged.
     snapshots_reach: Option<watch::Receiver<u64>>,
 }
 
@@ -70,7 +68,7 @@ struct Store {
     dir: PathBuf,
     bounds: Mutex<Bounds>,
     recent: Mutex<Recent>,
-    /// Dropped last: the files are closed before the directory is given back.
+    /// Dropped last, so that the files are closed before the directory is unlocked.
     guard: Option<Arc<Guard>>,
 }
 
@@ -97,7 +95,7 @@ impl LogStore {
         fs::metadata(dir.join(DATABASE_FILE)).is_ok_and(|file| file.len() > 0) || earlier::exists(dir)
     }
 
-    /// Opens or creates the store and reads it through once; damage is refused, nothing is repaired. Blocks.
+    /// Opens or creates the store and verifies every entry. Corruption is an error and is not repaired. Blocks.
     pub(super) fn open(dir: &Path, fault: Fault, meter: Arc<Meter>) -> Result<LogStore, RaftError> {
         disk::create_private_dir(dir).map_err(RaftError::io("create", dir))?;
         let (mark, reached) = SyncMarker::open(dir).map_err(RaftError::io("open the mark of the log in", dir))?;
@@ -126,12 +124,12 @@ impl LogStore {
         self.store.write(|tables| tables.put(SERVER_ID, &id.0)).map_err(RaftError::io("write", &self.store.dir))
     }
 
-    /// Index of the last entry that was cut off.
+    /// Index of the last entry removed by compaction.
     pub(super) fn purged_index(&self) -> Option<u64> {
         held(&self.store.bounds).purged.map(|id| id.index)
     }
 
-    /// From now on the log is cut only where a durable snapshot replaces it.
+    /// Restricts purging to entries that a durable snapshot covers.
     pub(super) fn cut_only_below(&mut self, snapshots_reach: watch::Receiver<u64>) {
         self.snapshots_reach = Some(snapshots_reach);
     }
@@ -143,13 +141,13 @@ impl LogStore {
         }
     }
 
-    /// Writes what was put off, so that the next start finds everything.
+    /// Persists the deferred commit index before shutdown.
     pub(super) async fn finish(self) -> Result<(), StorageError> {
         self.durably(|_| Ok(())).await.map_err(|e| StorageIoError::write_logs(e).into())
     }
 }
 
-/// Makes a log where there is none, of what an earlier release left or an empty one: whole or not at all.
+/// Atomically creates the database if it is missing: empty, or migrated from an older release's sled log.
 fn prepare(dir: &Path) -> Result<(), RaftError> {
     let path = dir.join(DATABASE_FILE);
     let unfinished = dir.join(format!("{DATABASE_FILE}{}", disk::UNFINISHED));
@@ -191,7 +189,7 @@ fn open_database(dir: &Path) -> Result<Database, RaftError> {
             Ok(database) => return Ok(database),
             Err(error) => error,
         };
-        // The data directory's own lock is ours, so this can only be our own earlier store, on its way out.
+        // We hold the directory lock, so "already open" can only be our own previous store, still closing.
         if !matches!(error, DatabaseError::DatabaseAlreadyOpen) {
             return Err(RaftError::Database { path: dir.to_owned(), cause: error.to_string() });
         }
@@ -204,7 +202,7 @@ fn open_database(dir: &Path) -> Result<Database, RaftError> {
 
 // === The store, blocking ===
 
-/// What one transaction writes.
+/// The tables of one write transaction.
 struct Tables<'t> {
     log: Table<'t, u64, &'static [u8]>,
     meta: Table<'t, &'static str, &'static [u8]>,
@@ -261,8 +259,8 @@ impl Store {
         decoded.map_err(|e| RaftError::undecodable(&self.dir, format!("record `{key}`"), e))
     }
 
-    /// Checks every entry and finds the ends. What a cut that a crash interrupted left of an earlier release's log stays
-    /// unread, until the next cut.
+    /// Verifies every entry and finds the log's bounds. Entries that an older release's interrupted purge left behind
+    /// are ignored until the next purge.
     fn read_through(&self, meter: &Meter) -> Result<Bounds, RaftError> {
         self.get::<u64>(SERVER_ID)?;
         self.get::<VoteRecord>(VOTE)?;
@@ -280,7 +278,7 @@ impl Store {
             held(&self.recent).push(entry, bytes);
         }
         let committed = self.get::<Position>(COMMITTED)?.map(LogId::from);
-        // It can only be ahead if a snapshot was being installed; the snapshot itself then says what is committed.
+        // The commit index is past the log's end only after a crash during snapshot install; the snapshot then wins.
         let committed = committed.filter(|id| last.is_some_and(|last| id.index <= last.index));
         Ok(Bounds { purged, last, committed, committed_is_written: true })
     }
@@ -302,7 +300,7 @@ impl Store {
         }))
     }
 
-    /// Refuses a log that falls short of its mark, and brings a mark that lies behind up to it.
+    /// Fails if the log is behind its sync marker; otherwise brings the marker up to date.
     fn compare(&self, marked: Option<SyncedPosition>, bounds: Bounds) -> Result<(), RaftError> {
         let vote = self.get::<VoteRecord>(VOTE)?;
         let last = bounds.last.map(Position::from);
@@ -320,7 +318,7 @@ impl Store {
         self.mark.begin(&self.dir, reached).map_err(RaftError::io("write the mark of the log in", &self.dir))
     }
 
-    /// Writes the committed pointer along, if it has moved.
+    /// Runs a write transaction that also persists the commit index, if it has changed.
     fn write_with_committed(&self, act: impl FnOnce(&mut Tables<'_>) -> io::Result<()>) -> io::Result<()> {
         let committed = {
             let mut bounds = held(&self.bounds);
@@ -349,7 +347,7 @@ impl Store {
     }
 }
 
-/// Up to where a log reaches. Does not keep its files open.
+/// A weak handle for reading the id of the last log entry. Does not keep the files open.
 #[derive(Clone)]
 pub(super) struct Reach(Weak<Store>);
 
@@ -361,7 +359,7 @@ impl Reach {
 }
 
 impl LogStore {
-    /// Up to where it reaches, now and later.
+    /// A handle that tracks the id of the last log entry.
     pub(super) fn reach(&self) -> Reach {
         Reach(Arc::downgrade(&self.store))
     }
@@ -372,7 +370,7 @@ use redb::ReadableTable;
 
 #[cfg(test)]
 impl LogStore {
-    /// Changes one stored entry behind the store's back, as a failing disk would; again: back. Blocks.
+    /// Flips one bit of a stored entry to simulate disk corruption. A second call restores it. Blocks.
     pub(super) fn damage(dir: &Path, index: u64) {
         Self::tamper(dir, |tables| {
             let mut frame = tables.log.get(index).unwrap().expect("there is such an entry").value().to_vec();
@@ -395,7 +393,7 @@ impl LogStore {
         .unwrap();
     }
 
-    /// Puts the log back into the form of earlier releases. Blocks.
+    /// Converts the log back to the sled format of older releases. Blocks.
     pub(super) fn set_back(dir: &Path) {
         let database = open_database(dir).unwrap();
         let reading = database.begin_read().unwrap();

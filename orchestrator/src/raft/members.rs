@@ -1,6 +1,6 @@
-//! Changing who is a member and who votes, and handing leadership over.
+//! The `RaftHandle` methods for membership changes and leadership transfer.
 //!
-//! Never decides who should: that is `membership`'s. Part of `RaftHandle`.
+//! The policy for which servers should vote is in `membership`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -16,37 +16,36 @@ use super::handle::RaftHandle;
 use super::peer::Peer;
 use super::peer_door::PeerDoor;
 
-/// Between two looks at how far the next leader is.
+/// Polling interval during a leadership transfer.
 const LOOK: Duration = Duration::from_millis(5);
 /// How long the next leader may need to catch up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(1);
-/// How long a change of who votes may need to be finished first.
+/// How long a leadership transfer waits for a pending membership change.
 const CHANGED_WITHIN: Duration = Duration::from_secs(2);
-/// How long it may need to be elected, beyond the lease.
+/// How long the successor may take to be elected after the leader lease expires.
 const ELECTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Another member, as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Follower {
     pub peer: Peer,
-    /// Has it a vote?
     pub votes: bool,
-    /// The last entry that it is known to have.
+    /// The follower's match index.
     pub reached: Option<u64>,
-    /// How many entries it lacks; `None`: not known yet.
+    /// How many entries the follower lags by; `None` if not known yet.
     pub behind: Option<u64>,
-    /// For how long it has not answered this server.
+    /// Time since the follower last responded.
     pub silence: Duration,
 }
 
 impl RaftHandle {
-    /// Lets a server receive the log without a vote, at this address from now on. Does not wait until it has caught up.
+    /// Adds a server as a learner, or updates a member's address. Does not wait for it to catch up.
     pub async fn admit(&self, id: ServerId, address: &str) -> Result<(), RaftError> {
         let known = self.metrics().members.into_iter().find(|peer| peer.id == id);
         let node = BasicNode::new(address);
         match known {
             Some(peer) if peer.address == address => Ok(()),
-            // Its vote, if it has one, stays.
+            // Only the address changes; a voter stays a voter.
             Some(_) => {
                 let change = ChangeMembers::SetNodes(BTreeMap::from([(id.0, node)]));
                 membership_changed(self.core().change_membership(change, true)).await
@@ -55,18 +54,18 @@ impl RaftHandle {
         }
     }
 
-    /// Lets a server receive the log without a vote; returns when it has caught up.
+    /// Adds a learner and waits until it has caught up.
     pub async fn add_learner(&self, id: ServerId, address: &str) -> Result<(), RaftError> {
         membership_changed(self.core().add_learner(id.0, BasicNode::new(address), true)).await
     }
 
-    /// Makes exactly these servers the voters. All must be learners or voters; who is left out becomes a learner.
+    /// Makes exactly these members the voters. Other voters become learners.
     pub async fn set_voters(&self, voters: BTreeSet<ServerId>) -> Result<(), RaftError> {
         let voters: BTreeSet<u64> = voters.into_iter().map(|id| id.0).collect();
         membership_changed(self.core().change_membership(voters, true)).await
     }
 
-    /// The voters of a change of which only the first step was taken, by whoever led then.
+    /// The target voters if the cluster is in joint consensus.
     pub fn unfinished_change(&self) -> Option<BTreeSet<ServerId>> {
         let watch = self.core().metrics();
         let m = watch.borrow();
@@ -74,13 +73,13 @@ impl RaftHandle {
         sets.get(1).map(|goal| goal.iter().copied().map(ServerId).collect())
     }
 
-    /// A learner is no member any more.
+    /// Removes a learner from the Raft group.
     pub async fn drop_learner(&self, id: ServerId) -> Result<(), RaftError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([id.0]));
         membership_changed(self.core().change_membership(change, false)).await
     }
 
-    /// The other members, as their leader sees them; nobody, if this server does not lead.
+    /// The replication status of the other members; empty unless this server is the leader.
     pub fn followers(&self) -> Vec<Follower> {
         let watch = self.core().metrics();
         let m = watch.borrow();
@@ -103,13 +102,13 @@ impl RaftHandle {
         others.map(follower).collect()
     }
 
-    /// Where messages of other servers go in.
+    /// The handler for Raft RPCs from other servers.
     pub fn door(&self) -> PeerDoor {
         self.peer_door()
     }
 
-    /// Has another voter lead, if this server leads and there is one that is up to date. Proposals are refused meanwhile,
-    /// as by a server that does not lead. Returns who leads then; `None`: this one still does, or never did.
+    /// Transfers leadership to the most up-to-date voter; proposals fail with `NotLeader` meanwhile. Returns the new
+    /// leader, or `None` if the transfer failed or this server was not the leader.
     pub async fn hand_over(&self) -> Option<Peer> {
         self.heir()?;
         self.change_finished().await;
@@ -127,8 +126,8 @@ impl RaftHandle {
         handed.then_some(next)
     }
 
-    /// Waits for the second step of a change of voters. Until it is taken nothing is decided without a majority of those
-    /// before, too, and this server may be one that they cannot do without.
+    /// Waits for joint consensus to end. Until then commits need a majority of the old voters too, which may depend on
+    /// this server.
     async fn change_finished(&self) {
         let end = Instant::now() + CHANGED_WITHIN;
         while self.unfinished_change().is_some() && Instant::now() < end {
@@ -136,7 +135,7 @@ impl RaftHandle {
         }
     }
 
-    /// The voter, this one aside, that has most of the log.
+    /// The other voter with the highest match index.
     fn heir(&self) -> Option<Peer> {
         let own = self.id();
         let metrics = self.metrics();

@@ -33,7 +33,7 @@ struct Links {
 }
 
 impl MemoryNetwork {
-    /// What a server is opened with.
+    /// The transport for server `from`.
     pub fn transport(&self, from: ServerId) -> Arc<dyn Transport> {
         Arc::new(From { from, network: self.clone() })
     }
@@ -45,7 +45,6 @@ impl MemoryNetwork {
     pub fn isolate(&self, id: ServerId) {
         held(&self.0).isolated.insert(id);
     }
-    /// Ends its isolation.
     pub fn heal(&self, id: ServerId) {
         held(&self.0).isolated.remove(&id);
     }
@@ -79,7 +78,7 @@ impl From {
     }
 }
 
-/// As a real network would send it.
+/// Copies a snapshot in chunks, as the real transport does.
 async fn copy_in_pieces(sent: SnapshotFile, received: SnapshotFile) -> std::io::Result<()> {
     let copied = tokio::task::spawn_blocking(move || {
         loop {

@@ -1,4 +1,4 @@
-//! How long syncs take and how much log was written: for metrics, an alarm, and the snapshot rule.
+//! Measures sync latency and bytes appended, for metrics, the slow-disk warning and log compaction.
 //!
 //! Never touches the disk. Fed by `log_store`, read by `handle::metrics` and `log_compaction`.
 
@@ -16,15 +16,15 @@ const ALARM_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SyncLatency {
     pub last_us: u64,
-    /// Half of the last 256 were faster.
+    /// Median of the last 256 syncs.
     pub p50_us: u64,
-    /// 99 of 100 of the last 256 were faster.
+    /// 99th percentile of the last 256 syncs.
     pub p99_us: u64,
     /// Syncs since the start.
     pub count: u64,
 }
 
-/// Counts and times what is written.
+/// Counters and sync timings of the Raft log.
 #[derive(Debug)]
 pub(super) struct Meter {
     alarm_above: Duration,

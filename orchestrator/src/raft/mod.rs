@@ -9,12 +9,11 @@
 //! published before the outcome is returned. Leadership is announced only after everything from earlier terms is applied.
 //!
 //! # Caveats
-//! After a restart `state()` may briefly show an older State than before it, until this server has heard from a leader
-//! or leads: whoever must not see that asks `read_barrier` first. An error of a disk is final: `lost()` resolves, and
-//! the process is expected to end.
+//! After a restart, `state()` may briefly be older than before, until this server hears from a leader or becomes one;
+//! use `read_barrier` to rule that out. A disk error is fatal: `lost()` resolves and the process should exit.
 //!
-//! Never starts anything because an entry was applied; never decides anything about services, nodes or tasks.
-//! Called by `server` (open), `api` and `dispatcher` (propose, state), `leader` (leadership, propose).
+//! Applying an entry has no side effects, and this module decides nothing about services, nodes or tasks. Called by
+//! `server` (open), `api` and `dispatcher` (propose, state), `leader` (leadership, propose).
 
 mod clock;
 mod codec;

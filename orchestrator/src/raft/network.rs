@@ -1,6 +1,6 @@
-//! From openraft's idea of a network to ours: messages to a server that is named by id and address.
+//! Implements openraft's network traits on top of our `Transport` trait.
 //!
-//! Never opens a connection: that is the `Transport`'s. With one voter nothing here is ever called.
+//! Connections are opened by the `Transport`. Unused in a single-server cluster.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -25,15 +25,14 @@ pub enum TransportError {
     /// No answer: no route, no listener, broken off, or too late.
     #[error("server {to} cannot be reached: {cause}")]
     Unreachable { to: ServerId, cause: String },
-    /// It answered that its own log has stopped.
+    /// The peer replied that its Raft node has stopped.
     #[error("server {to} cannot answer: {cause}")]
     Stopped { to: ServerId, cause: String },
 }
 
-/// The way to the other servers. Every call ends within its `timeout`.
+/// Sends Raft RPCs to other servers. Every call returns within its `timeout`.
 #[async_trait]
 pub trait Transport: Debug + Send + Sync + 'static {
-    /// Entries, or a heartbeat.
     async fn append_entries(
         &self,
         to: &Peer,
@@ -41,7 +40,6 @@ pub trait Transport: Debug + Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<AppendEntriesResponse<u64>, TransportError>;
 
-    /// A candidate's question.
     async fn vote(
         &self,
         to: &Peer,
@@ -49,7 +47,7 @@ pub trait Transport: Debug + Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<VoteResponse<u64>, TransportError>;
 
-    /// A whole snapshot, installed when this returns.
+    /// Sends a whole snapshot and returns once the peer has installed it.
     async fn snapshot(
         &self,
         to: &Peer,
@@ -58,13 +56,13 @@ pub trait Transport: Debug + Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<SnapshotResponse<u64>, TransportError>;
 
-    /// Would it vote for this server?
+    /// Pre-vote: asks whether the peer would vote for this server.
     async fn canvass(&self, to: &Peer, question: PreVote, timeout: Duration) -> Result<bool, TransportError>;
 
-    /// Asks it to lead from now on.
+    /// Leadership transfer: asks the peer to start an election now.
     async fn take_lead(&self, to: &Peer, timeout: Duration) -> Result<(), TransportError>;
 
-    /// Commands for its log, while it leads.
+    /// Forwards commands to the leader.
     async fn propose(&self, to: &Peer, _: ForwardedCommands, _: Duration) -> Result<ForwardedOutcomes, TransportError> {
         Err(TransportError::Unreachable { to: to.id, cause: "this network passes no commands on".to_owned() })
     }
@@ -132,7 +130,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// The way to one server.
+/// openraft's client for one peer.
 #[derive(Debug)]
 pub(super) struct Connection {
     to: Peer,

@@ -1,4 +1,4 @@
-//! From a data directory to a `RaftHandle`: everything on disk is checked, then the tasks of this room begin.
+//! `RaftHandle::open`: verifies the data directory, then starts openraft and the background tasks.
 //!
 //! Called by `server`.
 
@@ -30,7 +30,7 @@ use super::snapshot::Snapshots;
 use super::state_machine::StateMachine;
 use super::type_config::Raft;
 
-/// Commands that may wait for a place in an entry; who comes later waits for a place here.
+/// Capacity of the proposal queue; further callers wait.
 const PROPOSALS_WAITING: usize = 1024;
 /// How long a snapshot may take to be sent and installed.
 const SNAPSHOT_SEND_MS: u64 = 60_000;
@@ -43,7 +43,7 @@ struct Disk {
     closed: oneshot::Receiver<()>,
 }
 
-/// Everything that blocks, in the order in which one check relies on the one before.
+/// The blocking part of startup. Order matters: each check relies on the previous one.
 fn open_disk(options: &RaftOptions, fault: Fault, meter: Arc<Meter>) -> Result<Disk, RaftError> {
     let dir = DataDir::claim(&options.data_dir)?;
     dir.refuse_lost_log()?;
@@ -65,14 +65,14 @@ fn core_config(options: &RaftOptions) -> Result<Arc<openraft::Config>, RaftError
     let config = openraft::Config {
         cluster_name: "wherry".to_owned(),
         heartbeat_interval: options.timing.heartbeat_ms,
-        // openraft's lease is its longest election timeout; as it begins no election, the shortest says nothing.
+        // openraft uses the maximum as its leader lease. The minimum is unused, because it starts no elections.
         election_timeout_min: options.timing.heartbeat_ms + 1,
         election_timeout_max: options.timing.lease_ms,
-        // `pre_vote` decides when this server stands for one.
+        // Elections are started by `pre_vote` instead.
         enable_elect: false,
         install_snapshot_timeout: SNAPSHOT_SEND_MS,
         snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(options.snapshots.after_entries),
-        // The log is cut by `log_compaction`, which knows how far back the older snapshot lies.
+        // `log_compaction` purges instead, because it knows how far back the older snapshot lies.
         max_in_snapshot_log_to_keep: u64::MAX,
         ..openraft::Config::default()
     };

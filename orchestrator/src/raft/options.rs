@@ -1,4 +1,4 @@
-//! What `RaftHandle::open` must be told, with defaults for everything but the place.
+//! Options for `RaftHandle::open`. Everything except the data directory has a default.
 //!
 //! Never reads the environment. Filled in by `server`, and by tests.
 
@@ -13,15 +13,14 @@ use super::network::{NoPeers, Transport};
 
 /// Milliseconds between a leader's heartbeats. An append with its sync must stay below it.
 pub const HEARTBEAT_MS: u64 = 200;
-/// Milliseconds for which a leader that was heard is taken to be there: voters refuse others meanwhile. A leader that hands
-/// over is followed by another only after it, so it is little more than a heartbeat; that nobody stands without need is the
-/// patience below.
+/// Leader lease: after hearing from the leader, voters reject other candidates for this long. It is short because a
+/// leadership transfer must wait it out; needless elections are prevented by the election timeout below.
 pub const LEASE_MS: u64 = 250;
-/// Milliseconds of silence after which a follower stands for election, at least.
+/// Minimum election timeout.
 pub const PATIENCE_MIN_MS: u64 = 600;
-/// And at most: drawn anew each time, so that two do not stand at once.
+/// Maximum election timeout. The timeout is random each time, to avoid split votes.
 pub const PATIENCE_MAX_MS: u64 = 900;
-/// Milliseconds before one that was not elected stands again, at most.
+/// Maximum delay before retrying a failed election.
 pub const AGAIN_MAX_MS: u64 = 400;
 /// Entries after which a snapshot is taken.
 pub const SNAPSHOT_AFTER_ENTRIES: u64 = 5_000;
@@ -29,29 +28,26 @@ pub const SNAPSHOT_AFTER_ENTRIES: u64 = 5_000;
 pub const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 /// Entries kept behind the newest snapshot, so that a slow follower needs no snapshot.
 pub const ENTRIES_KEPT: u64 = 1_000;
-/// How long a caller waits for an outcome.
 pub const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How this server is to be opened.
 #[derive(Debug, Clone)]
 pub struct RaftOptions {
     /// Holds `server-id`, `raft/` and `snapshots/`; created with mode 0700.
     pub data_dir: PathBuf,
-    /// The id of a server that is being made; drawn at random if absent. Ignored where one lives already.
+    /// The id for a new server; random if `None`. Ignored if the data directory already has one.
     pub new_server_id: Option<ServerId>,
     pub clock: Arc<dyn Clock>,
-    /// The way to the other servers.
+    /// Sends Raft RPCs to the other servers.
     pub transport: Arc<dyn Transport>,
-    /// Heartbeats and elections.
     pub timing: Timing,
-    /// When State is written out and the log cut.
+    /// When to take snapshots and purge the log.
     pub snapshots: SnapshotRule,
     /// How long `propose` and `read_barrier` wait.
     pub propose_timeout: Duration,
 }
 
 impl RaftOptions {
-    /// A server of a one-server cluster in this directory.
+    /// Default options for a single-server cluster.
     pub fn new(data_dir: impl Into<PathBuf>) -> RaftOptions {
         RaftOptions {
             data_dir: data_dir.into(),
@@ -68,13 +64,12 @@ impl RaftOptions {
 /// Heartbeats and elections, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats.
     pub heartbeat_ms: u64,
-    /// How long a leader that was heard is taken to be there; longer than a heartbeat.
+    /// How long voters reject other candidates after hearing from the leader. Must exceed `heartbeat_ms`.
     pub lease_ms: u64,
-    /// Silence after which a follower stands for election, at least.
+    /// Minimum election timeout.
     pub patience_min_ms: u64,
-    /// And at most.
+    /// Maximum election timeout.
     pub patience_max_ms: u64,
 }
 
@@ -92,17 +87,16 @@ impl Default for Timing {
 // === impl Timing ===
 
 impl Timing {
-    /// How long a leader that was heard is taken to be there.
     pub fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
     }
 
-    /// The silence after which this server stands for election the next time.
+    /// A random election timeout.
     pub(super) fn patience(&self) -> Duration {
         drawn(self.patience_min_ms, self.patience_max_ms)
     }
 
-    /// The same after it stood and was not elected.
+    /// A random delay before retrying a failed election.
     pub(super) fn again(&self) -> Duration {
         drawn(self.heartbeat_ms / 2, AGAIN_MAX_MS)
     }
@@ -110,19 +104,19 @@ impl Timing {
 
 fn drawn(min_ms: u64, max_ms: u64) -> Duration {
     let span = max_ms.saturating_sub(min_ms) + 1;
-    // Without randomness two may meet; they draw again.
+    // If randomness is unavailable, the worst case is a split vote and a retry.
     let random = getrandom::u64().unwrap_or_default();
     Duration::from_millis(min_ms + random % span)
 }
 
-/// When State is written out, and how much log stays.
+/// When to take a snapshot, and how much log to retain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotRule {
-    /// After this many entries,
+    /// Take a snapshot after this many entries.
     pub after_entries: u64,
-    /// or this many bytes of entries, whichever comes first.
+    /// Take a snapshot after this many bytes of entries, if that comes first.
     pub after_bytes: u64,
-    /// Entries that stay behind the newest snapshot. The log also always reaches the snapshot before it.
+    /// Entries retained before the newest snapshot. The log also always reaches back to the previous snapshot.
     pub keep_entries: u64,
 }
 

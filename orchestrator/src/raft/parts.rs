@@ -1,4 +1,4 @@
-//! How releases before cut an entry into values of at most 4 KiB under the keys (index, part), put together again.
+//! Reassembles log entries that older releases split into sled values of up to 4 KiB, keyed by (index, part).
 //!
 //! Never touches the database. Called by `earlier`.
 
@@ -8,7 +8,6 @@ use std::path::Path;
 use super::codec::CodecError;
 use super::error::RaftError;
 
-/// Bytes of one value.
 #[cfg(test)]
 const VALUE_MAX_BYTES: usize = 4096;
 const KEY_BYTES: usize = 8 + 2;
@@ -40,7 +39,7 @@ pub(super) fn key(index: u64, part: u16) -> [u8; KEY_BYTES] {
     key
 }
 
-/// The values of an entry; the first begins with the length of the whole.
+/// Splits a frame into values; the first starts with the frame's total length.
 #[cfg(test)]
 pub(super) fn split(frame: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
     let first_len = frame.len().min(VALUE_MAX_BYTES - 4);
@@ -52,7 +51,7 @@ pub(super) fn split(frame: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
     std::iter::once(first).chain(rest.chunks(VALUE_MAX_BYTES).map(<[u8]>::to_vec))
 }
 
-/// The entry that begins with this key and value and goes on in `parts`, with its index.
+/// Reassembles one entry from its first value and the following `parts`. Returns its index and frame.
 pub(super) fn join<V: AsRef<[u8]>, E: Display>(
     key: &[u8],
     first: &[u8],

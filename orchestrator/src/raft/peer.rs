@@ -1,8 +1,7 @@
-//! A member of the log, as the others know it.
+//! The id and address of a Raft member.
 
 use proto::id::ServerId;
 
-/// A server and where it answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     pub id: ServerId,

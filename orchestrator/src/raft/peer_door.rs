@@ -1,6 +1,6 @@
-//! The receiving end of a `Transport`: what other servers send goes to openraft from here.
+//! Handles Raft RPCs from other servers: the receiving end of a `Transport`.
 //!
-//! Never decides but whether this server would vote. Who may send is the door's around it.
+//! Handles pre-votes and leadership transfers itself and passes the rest to openraft. `access` authorizes senders.
 
 use std::time::Duration;
 
@@ -17,33 +17,30 @@ use super::snapshot_file::SnapshotFile;
 use super::type_config::{Raft, Snapshot, TypeConfig, Vote};
 use super::wire::{Described, PreVote, WireError, pack, unpack};
 
-/// Beyond the lease, before this server stands for election because it was asked to lead.
+/// In a leadership transfer, extra wait after the old leader's lease before starting the election.
 const LEASE_MARGIN: Duration = Duration::from_millis(5);
-/// How often it stands.
+/// Election attempts per leadership transfer.
 const ATTEMPTS: u32 = 5;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Where messages of other servers go in.
+/// The handler for Raft RPCs from other servers.
 #[derive(Clone)]
 pub struct PeerDoor {
     pub(super) id: ServerId,
     pub(super) raft: Raft,
     pub(super) log: Reach,
     pub(super) heard: LastContact,
-    /// For how long a leader that was heard is taken to be there.
+    /// How long to reject pre-votes after hearing from the leader.
     pub(super) lease: Duration,
 }
 
-/// Why a message from another server was not taken.
+/// Why an RPC from another server was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
-    /// It cannot be read, or is for another.
     #[error(transparent)]
     Wire(#[from] WireError),
-    /// The log has stopped.
     #[error(transparent)]
     Stopped(#[from] TransportError),
-    /// A snapshot that did not arrive whole.
     #[error("the snapshot did not arrive whole: {0}")]
     Broken(String),
 }
@@ -61,7 +58,6 @@ impl PeerDoor {
         TransportError::Stopped { to: self.id, cause: cause.to_string() }
     }
 
-    /// Entries or a heartbeat from a leader.
     pub async fn append_entries(
         &self,
         message: AppendEntriesRequest<TypeConfig>,
@@ -73,7 +69,6 @@ impl PeerDoor {
         Ok(answer)
     }
 
-    /// A candidate's question.
     pub async fn vote(&self, message: VoteRequest<u64>) -> Result<VoteResponse<u64>, TransportError> {
         let answer = self.raft.vote(message).await.map_err(|e| self.stopped(e))?;
         if answer.vote_granted {
@@ -82,7 +77,7 @@ impl PeerDoor {
         Ok(answer)
     }
 
-    /// Would this server vote for one that has this log? Not while a leader is there, this one included.
+    /// Answers a pre-vote: yes if there is no live leader and the candidate's log is at least as new as ours.
     pub async fn would_vote(&self, question: PreVote) -> Result<bool, TransportError> {
         let leads = {
             let metrics = self.raft.metrics();
@@ -96,8 +91,8 @@ impl PeerDoor {
         Ok(question.last >= self.log.last())
     }
 
-    /// Leads from now on, if the voters agree: asked by its leader, which has stopped to be heard. Nobody else is obeyed: an
-    /// election that no majority was asked about unseats whoever leads.
+    /// Leadership transfer: starts an election once the old leader's lease expires. Accepted only from the current
+    /// leader, because an election without a pre-vote would depose a healthy leader.
     pub async fn take_lead(&self, from: ServerId) -> Result<(), TransportError> {
         let vote = self.present_vote().await?;
         if !vote.committed || vote.leader_id.voted_for() != Some(from.0) {
@@ -115,7 +110,7 @@ impl PeerDoor {
         Err(TransportError::Unreachable { to: self.id, cause: "the voters did not agree".to_owned() })
     }
 
-    /// For whom this server voted last, or who leads it.
+    /// This server's current Raft vote, which names its candidate or leader.
     async fn present_vote(&self) -> Result<Vote, TransportError> {
         self.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(|e| self.stopped(e))
     }
@@ -125,8 +120,7 @@ impl PeerDoor {
         self.raft.begin_receiving_snapshot().await.map(|file| *file).map_err(|e| self.stopped(e))
     }
 
-    /// A snapshot that has arrived. One that is not what was written, there or on its way, is refused here: what the log
-    /// itself cannot install ends it.
+    /// Installs a received snapshot. Verifies its checksum first, because a failed install in openraft is fatal.
     pub async fn install_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<SnapshotResponse<u64>, PeerError> {
         let arrived = snapshot.snapshot.clone();
         let checked = tokio::task::spawn_blocking(move || arrived.check()).await;
@@ -142,31 +136,28 @@ impl PeerDoor {
     }
 }
 
-// === The same from bytes ===
+// === Handlers for encoded messages ===
 
 impl PeerDoor {
     pub fn id(&self) -> ServerId {
         self.id
     }
 
-    /// `append_entries` of a message.
     pub async fn take_append(&self, message: &v1::PeerMessage) -> Result<v1::PeerMessage, PeerError> {
         let answer = self.append_entries(unpack(self.id, message)?).await?;
         Ok(pack(self.id, &answer)?)
     }
 
-    /// `vote` of a message.
     pub async fn take_vote(&self, message: &v1::PeerMessage) -> Result<v1::PeerMessage, PeerError> {
         let answer = self.vote(unpack(self.id, message)?).await?;
         Ok(pack(self.id, &answer)?)
     }
 
-    /// `would_vote` of a message.
     pub async fn take_canvass(&self, message: &v1::PeerMessage) -> Result<bool, PeerError> {
         Ok(self.would_vote(unpack(self.id, message)?).await?)
     }
 
-    /// A snapshot part by part. Each is a sign of life of the leader.
+    /// Receives a streamed snapshot. Each part resets the election timer.
     pub async fn take_snapshot<E: std::fmt::Display>(
         &self,
         mut parts: impl Stream<Item = Result<v1::SnapshotPart, E>> + Unpin,
@@ -176,7 +167,7 @@ impl PeerDoor {
         let first = first.map_err(|e| broken(e.to_string()))?;
         let described = first.description.ok_or_else(|| broken("its first part does not describe it".to_owned()))?;
         let Described { vote, meta } = unpack(self.id, &described)?;
-        // Who led once, and has not heard of who does now, must not keep this server from an election.
+        // Reject a stale leader early, or its parts would keep resetting the election timer.
         let present = self.present_vote().await?;
         if vote < present {
             return Ok(pack(self.id, &SnapshotResponse { vote: present })?);

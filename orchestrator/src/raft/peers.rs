@@ -1,4 +1,4 @@
-//! The way to the other servers over TLS: a connection of its own for snapshots, so that they do not hold up heartbeats.
+//! The gRPC/TLS transport between servers. Snapshots use a separate connection so that they do not delay heartbeats.
 //!
 //! Never retries: openraft does. Knows no address but those it is given with each message.
 
@@ -25,22 +25,22 @@ use super::snapshot_file::SnapshotFile;
 use super::type_config::{Snapshot, TypeConfig, Vote};
 use super::wire::{Described, ForwardedCommands, ForwardedOutcomes, Message, PreVote, WireError, pack, unpack};
 
-/// Between pings of a connection, and the longest wait for one to come back: one that a cut has broken is given up.
+/// HTTP/2 ping interval and timeout, so that a connection broken by a partition is dropped quickly.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 /// Bytes of a snapshot in one message.
 const PART_BYTES: usize = 256 * 1024;
 /// Parts that may wait to be sent.
 const PARTS_WAITING: usize = 4;
 
-/// Who this server is to the others.
+/// This server's TLS credentials.
 #[derive(Clone)]
 pub struct PeerIdentity {
     pub cluster: ClusterId,
-    /// What issues its certificates, DER.
+    /// The CA certificate in DER.
     pub authority: Vec<u8>,
-    /// Its certificate, DER.
+    /// This server's certificate in DER.
     pub certificate: Vec<u8>,
-    /// Its key, PKCS#8.
+    /// The private key in PKCS#8.
     pub key: Zeroizing<Vec<u8>>,
 }
 
@@ -64,7 +64,7 @@ enum Use {
     Calls,
 }
 
-/// The other servers. Nobody is reached before this server has an identity.
+/// Connections to the other servers. All calls fail until `show` has set this server's credentials.
 #[derive(Debug, Default)]
 pub struct Peers(Mutex<Inner>);
 
@@ -77,7 +77,7 @@ struct Inner {
 // === impl Peers ===
 
 impl Peers {
-    /// Connections made from now on show this identity.
+    /// Sets the credentials that new connections present.
     pub fn show(&self, me: PeerIdentity) -> Result<(), KeyError> {
         let mut inner = held(&self.0);
         for link in inner.links.values() {
@@ -87,12 +87,12 @@ impl Peers {
         Ok(())
     }
 
-    /// The connection by which calls of operators and agents, and commands, are passed on to a server.
+    /// The connection for forwarding calls and commands to the server at `address`.
     pub fn calls(&self, address: &str) -> Result<Channel, String> {
         self.channel(address, Use::Calls)
     }
 
-    /// A connection for one stream that may flow slowly.
+    /// A dedicated connection for a stream that may stall.
     pub fn one_stream(&self, address: &str) -> Result<Channel, String> {
         Ok(self.link(address, Use::Calls)?.new_channel(endpoint()))
     }
@@ -191,7 +191,7 @@ fn parts(described: v1::PeerMessage, file: SnapshotFile) -> ReceiverStream<v1::S
                     offset += content.len() as u64;
                     Some(v1::SnapshotPart { description: None, content })
                 }
-                // What arrives is short, and refused there by its checksum.
+                // The receiver rejects the truncated snapshot by its checksum.
                 Err(error) => {
                     tracing::error!(%error, "a snapshot that is being sent cannot be read");
                     None

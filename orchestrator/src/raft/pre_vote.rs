@@ -1,8 +1,7 @@
-//! Elections: when this server stands for one. openraft itself never begins one here.
+//! The election timer, with pre-vote. openraft's own elections are disabled.
 //!
-//! It asks first whether a majority would vote for it (pre-vote): one that was cut off and comes back raises no term and
-//! unseats nobody. The pause before it asks is drawn anew each time, so that two do not meet again and again.
-//! Started by `opening`.
+//! An election starts only if a majority would vote for this server, so a server returning from a partition does not
+//! raise the term and depose the leader. Timeouts are random to avoid split votes. Started by `opening`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,22 +21,22 @@ use super::peer::Peer;
 use super::type_config::Raft;
 use super::wire::PreVote;
 
-/// Between two looks at the clock.
+/// How often the election timer is checked.
 const LOOK: Duration = Duration::from_millis(25);
 
-/// What an election needs to know of this server.
+/// This server's role and the current voters.
 struct ElectionView {
     follows: bool,
-    /// The sets of voters of each of which a majority is needed.
+    /// The voter sets that must each give a majority: two during joint consensus, otherwise one.
     quorums: Vec<BTreeSet<u64>>,
     others: BTreeMap<u64, Peer>,
 }
 
-/// Follows openraft until it ends.
+/// Runs the election timer until openraft stops.
 pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach, heard: LastContact, timing: Timing) {
     let own = raft.metrics().borrow().id;
     let mut patience = timing.patience();
-    // Kept apart from `heard`: a server that only tries has heard no leader, and must not say so when others ask it.
+    // Separate from `heard`: resetting that would make this server reject the pre-votes of others.
     let mut tried = Instant::now();
     loop {
         tokio::time::sleep(LOOK).await;
@@ -45,7 +44,7 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
             continue;
         }
         let Ok(standing) = look(&raft, own).await else { return };
-        // A lone voter does not wait for anybody: `opening` has it elected at once.
+        // A sole voter needs no timer: `opening` elects it at startup.
         if !standing.follows || standing.others.is_empty() {
             tried = Instant::now();
             continue;
@@ -58,7 +57,7 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
                 return;
             }
         }
-        // Whether elected or not: the next attempt has a pause of its own.
+        // Restart the timer with a new random timeout, whatever the result.
         tried = Instant::now();
         patience = timing.again();
         if raft.metrics().borrow().state == ServerState::Leader {
@@ -83,7 +82,7 @@ async fn look(raft: &Raft, own: u64) -> Result<ElectionView, Fatal<u64>> {
     .await
 }
 
-/// Who would vote for this server.
+/// Sends a pre-vote to all other voters and returns those that granted it.
 async fn ask_all(
     transport: &Arc<dyn Transport>,
     standing: &ElectionView,

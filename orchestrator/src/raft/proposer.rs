@@ -1,8 +1,7 @@
-//! Many commands, one log entry: the only place that proposes commands to openraft.
+//! Batches commands into log entries. The only place that proposes commands to openraft.
 //!
-//! While entries are under way the next one fills; an idle proposer waits for nothing. A command's outcome is its own:
-//! what is wrong with one cannot harm the others of its entry. Never retries: only the caller knows its request id.
-//! Fed by `RaftHandle::propose`.
+//! The next batch fills while earlier entries are in flight; an idle proposer adds no delay. A rejected command does
+//! not affect the rest of its batch. Retries are left to the caller. Fed by `RaftHandle::propose`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,17 +16,16 @@ use super::inbox::{Inbox, Proposal, answer_all};
 use super::leadership::{Leadership, RaftTerm};
 use super::type_config::{Applied, Batch, Raft};
 
-/// Entries under way at once: while one waits for the disks of a majority, who was answered by the last can ask again.
+/// Maximum entries in flight: while one commits, clients answered by the previous one can already propose again.
 const UNDER_WAY: usize = 2;
 
-/// Turns proposals into entries until nobody can propose any more.
+/// The task that batches proposals into entries until all senders are dropped.
 pub(super) struct Proposer {
     pub(super) inbox: Inbox<Proposal>,
     pub(super) log: Log,
     pub(super) leadership: watch::Receiver<Leadership>,
 }
 
-/// The way into the log.
 pub(super) struct Log {
     pub(super) raft: Raft,
     pub(super) clock: Arc<dyn Clock>,
@@ -42,7 +40,7 @@ impl Proposer {
         let mut under_way = FuturesUnordered::new();
         loop {
             tokio::select! {
-                // An entry is handed over here, before the next is made: they keep their order.
+                // Poll in-flight entries first, so that they reach openraft in the order they were built.
                 biased;
                 Some(()) = under_way.next() => {}
                 first = inbox.first(), if under_way.len() < UNDER_WAY => {
@@ -72,7 +70,7 @@ impl Log {
         let unknown = |cause: String| ProposeError::Unknown { cause };
         match tokio::time::timeout(self.timeout, self.raft.client_write(batch)).await {
             Ok(Ok(written)) => answer_each(proposals, written.data),
-            // Also when openraft names another leader: the entry may already be on other disks, and be revived there.
+            // Unknown even if openraft names a new leader: the entry may have been replicated and still commit.
             Ok(Err(e)) => answer_all(proposals, &unknown(e.to_string())),
             Err(_) => answer_all(proposals, &unknown(format!("no majority answered within {:?}", self.timeout))),
         }
@@ -82,7 +80,7 @@ impl Log {
 fn answer_each(proposals: Vec<Proposal>, applied: Vec<Applied>) {
     debug_assert_eq!(proposals.len(), applied.len(), "each command has its outcome");
     for (proposal, applied) in proposals.into_iter().zip(applied) {
-        // A caller that gave up has been told that the outcome is unknown.
+        // Sending fails only if the caller timed out, and it has then reported an unknown outcome.
         let _ = proposal.answer.send(Ok(applied));
     }
 }

@@ -1,4 +1,4 @@
-//! The newest entries of the log, kept in memory: what is applied and replicated next was written a moment ago.
+//! An in-memory cache of the newest log entries, which are about to be replicated and applied.
 //!
 //! Always the tail of the log, without gaps; never the only copy. Called by `log_store`.
 
@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use super::type_config::Entry;
 
-/// Bytes kept, at most. The newest entry stays whatever its size.
+/// Cache size limit. The newest entry is kept even if it is larger.
 const MAX_BYTES: usize = 2 << 20;
 
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(super) struct Recent {
 }
 
 impl Recent {
-    /// Adds the entry that follows the last; one that does not starts anew.
+    /// Appends an entry. If it does not follow the last one, the cache is cleared first.
     pub(super) fn push(&mut self, entry: Entry, bytes: usize) {
         if self.entries.back().is_some_and(|(last, _)| last.log_id.index + 1 != entry.log_id.index) {
             *self = Recent::default();
@@ -44,7 +44,7 @@ impl Recent {
         }
     }
 
-    /// The entries `from..to`, cut after `max_bytes` but for the first; nothing if they start before what is kept.
+    /// The entries `from..to`, limited to `max_bytes` but at least one; `None` if `from` is not cached.
     pub(super) fn read(&self, from: u64, to: u64, max_bytes: usize) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.0.log_id.index;
         let skip = usize::try_from(from.checked_sub(first)?).ok()?;

@@ -1,4 +1,4 @@
-//! What is inside the frames on disk: our own shapes, so that a release of openraft cannot change the files.
+//! The on-disk record types. They mirror openraft's, so that upgrading openraft cannot change the file format.
 //!
 //! Never does I/O. Called by `log_store` and `snapshot`.
 
@@ -11,7 +11,7 @@ use super::codec::{self, CodecError};
 use super::type_config::{Batch, Entry, LogId, SnapshotMeta, StoredMembership, Vote};
 use crate::engine::{STATE_VERSION, State};
 
-/// The place of an entry: whose, in which term, at which index.
+/// A log id: the term and leader that created an entry, and its index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Position {
@@ -31,7 +31,7 @@ impl From<Position> for LogId {
     }
 }
 
-/// For whom this server voted, and whether that one won.
+/// The persisted Raft vote; `committed` means that the candidate won.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct VoteRecord {
@@ -59,7 +59,7 @@ impl VoteRecord {
         self.committed
     }
 
-    /// Whether this one may follow the other: of a later term, or the same vote, not taken back.
+    /// Whether this vote is no older than `other`: a later term, or the same vote and no less committed.
     pub(super) fn is_at_least(&self, other: &VoteRecord) -> bool {
         self.term > other.term
             || (self.term == other.term && self.server == other.server && self.committed >= other.committed)
@@ -77,7 +77,7 @@ impl From<VoteRecord> for Vote {
     }
 }
 
-/// Who votes (one set, two while a change is under way) and where everyone is.
+/// The voter sets (two during joint consensus) and every member's address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MembershipRecord {
@@ -137,7 +137,7 @@ pub(super) fn open_entry(frame: &[u8]) -> Result<Entry, CodecError> {
     Ok(Entry { log_id: record.position.into(), payload })
 }
 
-/// The snapshot that a frame holds. A State that is newer than its frame says is not understood either.
+/// Decodes a snapshot frame. Also rejects a State that is too new even though the frame's header is not.
 pub(super) fn open_snapshot(frame: &[u8]) -> Result<SnapshotRecord, CodecError> {
     let record: SnapshotRecord = codec::open(frame)?;
     match record.state.version() {
@@ -146,7 +146,7 @@ pub(super) fn open_snapshot(frame: &[u8]) -> Result<SnapshotRecord, CodecError> 
     }
 }
 
-/// State at one place of the log, and all that openraft must know about that place.
+/// A snapshot: State, plus the last log id and the membership that openraft needs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SnapshotRecord {

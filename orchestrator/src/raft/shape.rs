@@ -1,7 +1,7 @@
-//! Does a MessagePack value hold what it promises? A length that exceeds the bytes behind it is damage, and some readers
-//! would make room for it before they notice.
+//! Checks that the lengths declared in a MessagePack value fit the input, so that corrupt data cannot make the decoder
+//! allocate huge buffers.
 //!
-//! Pure; one pass, no memory. Called by `codec` before anything is decoded.
+//! Pure; one pass, no allocation. Called by `codec` before decoding.
 
 /// What is wrong with the first value of `bytes`, if anything.
 pub(super) fn problem(bytes: &[u8]) -> Option<&'static str> {
@@ -23,7 +23,7 @@ struct Rest<'a>(&'a [u8]);
 // === impl Rest ===
 
 impl Rest<'_> {
-    /// Reads one marker with its payload: how many values it holds. The specification's table of formats.
+    /// Skips one marker and its payload, per the MessagePack format table. Returns the number of nested values.
     fn step(&mut self) -> Option<u64> {
         let marker = self.number(1)?;
         match marker {
@@ -54,7 +54,7 @@ impl Rest<'_> {
         Some(0)
     }
 
-    /// A number of so many bytes.
+    /// Reads a big-endian integer of `bytes` bytes.
     fn number(&mut self, bytes: u64) -> Option<u64> {
         let taken = self.take(bytes)?;
         Some(taken.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
@@ -96,7 +96,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
-        /// What is written is accepted, and no beginning of it is.
+        /// Every encoded value is accepted, and every truncation of it is rejected.
         #[test]
         fn only_the_whole_is_whole(value: (BTreeMap<String, Vec<(i64, f64, Option<u32>)>>, Vec<String>, u64, char)) {
             let bytes = rmp_serde::to_vec_named(&value).expect("it can be written");

@@ -1,9 +1,9 @@
-//! State on disk: one file per snapshot, whole or absent, the last two kept.
+//! Snapshot storage: one file per snapshot, written atomically; the newest two are retained.
 //!
-//! A name is `NEXT-TERM.snap`: the index of the first entry that it does not cover, and the term of the last that it
-//! does. One that is found damaged at the start is set aside, and the one before it is used if the log still reaches back
-//! to it; one that is found damaged later is written anew from State. None is sent, or taken from another, unchecked.
-//! Never decides when to take one. Called by `state_machine` (write, install), `opening` (open), `log_compaction` (what is kept).
+//! Files are named `NEXT-TERM.snap`: the first index not covered, and the term of the last entry covered. A snapshot
+//! found corrupt at startup is set aside, and the previous one is used if the log reaches back to it; one found corrupt
+//! later is rewritten from State. Checksums are verified before sending and after receiving. Called by `state_machine`
+//! (write, install), `opening` (open) and `log_compaction`, which decides when to take one.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,7 +23,7 @@ use super::type_config::{Snapshot, SnapshotMeta};
 use crate::disk;
 
 const SUFFIX: &str = ".snap";
-/// In the place of the suffix, for whoever looks into what happened: it is not read again.
+/// Extension given to a corrupt snapshot, which is kept only for diagnosis.
 const DAMAGED: &str = "damaged";
 const KEPT: usize = 2;
 
@@ -34,7 +34,7 @@ pub(super) struct Snapshots {
     kept: Arc<Mutex<CurrentSnapshot>>,
     reach: Arc<watch::Sender<u64>>,
     saved: Arc<watch::Sender<Revision>>,
-    /// One is written at a time: two of the same place would be written into the same file.
+    /// Serializes writes: two snapshots at the same index would share a temporary file.
     writing: Arc<Mutex<()>>,
     guard: Option<Arc<Guard>>,
 }
@@ -47,7 +47,7 @@ struct CurrentSnapshot {
 }
 
 impl Snapshots {
-    /// Opens the directory and reads the newest usable snapshot. `purged`: the last index that the log has lost.
+    /// Opens the directory and reads the newest usable snapshot. `purged` is the last index purged from the log.
     pub(super) fn open(dir: &Path, purged: Option<u64>) -> Result<(Snapshots, Option<SnapshotRecord>), RaftError> {
         disk::create_private_dir(dir).map_err(RaftError::io("create", dir))?;
         let mut files = Vec::new();
@@ -73,8 +73,7 @@ impl Snapshots {
         Ok((snapshots, newest))
     }
 
-    /// Keeps the directory locked as long as any clone lives, one that is just being written included.
-    /// To be called before it is cloned.
+    /// Keeps the data directory locked while any clone lives, even one that is still writing. Call before cloning.
     pub(super) fn hold(&mut self, guard: Arc<Guard>) {
         self.guard = Some(guard);
     }
@@ -84,7 +83,7 @@ impl Snapshots {
         self.reach.subscribe()
     }
 
-    /// The newest State that is durable in a snapshot: this server does not begin with an older one.
+    /// The revision of the newest durable snapshot. After a restart, State is never older than this.
     pub(super) fn saved(&self) -> watch::Receiver<Revision> {
         self.saved.subscribe()
     }
@@ -143,7 +142,7 @@ impl Snapshots {
         Ok(Some(Snapshot { meta, snapshot: Box::new(file) }))
     }
 
-    /// The same to be sent: if it has rotted since it was written, `now` takes its place. Blocks.
+    /// Like `newest`, but verifies the file first and replaces a corrupt one with `now`. Blocks.
     pub(super) fn newest_sound(&self, now: &SnapshotRecord) -> io::Result<Option<Snapshot>> {
         let Some(meta) = held(&self.kept).newest.clone() else { return Ok(None) };
         let path = self.path(&meta);
@@ -154,7 +153,7 @@ impl Snapshots {
         self.newest()
     }
 
-    /// The damaged one goes only when the other is there: the log may begin behind the one before.
+    /// Writes `now` before setting the corrupt file aside, because the log may not reach back to the older snapshot.
     fn replace(&self, damaged: &SnapshotMeta, now: &SnapshotRecord) -> io::Result<()> {
         let file = name_parts(damaged);
         held(&self.kept).files.retain(|kept| *kept != file);

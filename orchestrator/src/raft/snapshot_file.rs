@@ -23,12 +23,12 @@ impl SnapshotFile {
         File::open(path).map(SnapshotFile::of)
     }
 
-    /// Refuses what is not whole, or not as it was written. Blocks.
+    /// Verifies the snapshot's checksum. Blocks.
     pub(super) fn check(&self) -> io::Result<()> {
         codec::intact(&self.read_all()?).map(drop).map_err(io::Error::other)
     }
 
-    /// Bytes in it. Blocks.
+    /// The file size in bytes. Blocks.
     pub fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }

@@ -1,7 +1,6 @@
 //! State in memory: the only caller of `engine::apply`, and the only publisher of State.
 //!
-//! Never starts anything because of what an entry says; never writes State to disk but as a snapshot, from which it
-//! is rebuilt together with the log. Called by openraft.
+//! Applying has no side effects. State reaches the disk only as snapshots, and is rebuilt from one plus the log.
 
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use super::type_config::{
 };
 use crate::engine::{self, STATE_VERSION, Stamped, State};
 
-/// State, and up to where it is.
+/// The Raft state machine: State and the id of the last applied entry.
 #[derive(Debug)]
 pub(super) struct StateMachine {
     state: State,
@@ -32,7 +31,7 @@ pub(super) struct StateMachine {
 }
 
 impl StateMachine {
-    /// Begins with a snapshot, or with nothing.
+    /// Starts from the snapshot `begin`, or from an empty State.
     pub(super) fn new(snapshots: Snapshots, begin: Option<SnapshotRecord>, fault: Fault) -> StateMachine {
         let (last, membership, state) = match begin {
             Some(record) => {
@@ -45,7 +44,6 @@ impl StateMachine {
         StateMachine { state, last, membership, published, snapshots, fault }
     }
 
-    /// Every State from now on.
     pub(super) fn subscribe(&self) -> watch::Receiver<Arc<State>> {
         self.published.subscribe()
     }
@@ -54,7 +52,7 @@ impl StateMachine {
         self.published.send_replace(Arc::new(self.state.clone()));
     }
 
-    /// State as it is now, to be written out.
+    /// The current State as a snapshot record.
     fn record(&self) -> SnapshotRecord {
         let meta = SnapshotMeta {
             last_log_id: self.last,
@@ -146,7 +144,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Writes one State out while others are already being applied.
+/// Writes a snapshot from a copy of State, while later entries continue to be applied.
 #[derive(Debug)]
 pub(super) struct Builder {
     record: Arc<SnapshotRecord>,
@@ -166,7 +164,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Runs file work on a thread that may block; an error is final.
+/// Runs file I/O on a blocking thread. Any error stops Raft for good.
 async fn blocking<T: Send + 'static>(
     fault: &Fault,
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,

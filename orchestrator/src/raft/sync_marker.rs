@@ -1,12 +1,10 @@
-//! Beside the log, in a file of its own: how far the log had been synced, and for whom this server had voted.
+//! A small file next to the Raft log that records the last synced entry and vote, to detect lost writes.
 //!
-//! A database that finds its newest state damaged may go back to the one before, taking it for a write that a crash cut
-//! short. So a bit that rots, or a disk that loses what it said it had, would silently take back what was acknowledged. Here
-//! that shows: a log that ends before its mark is refused.
+//! redb may treat a corrupt last transaction as a torn write and roll it back. Bit rot, or a disk that drops synced
+//! writes, would then silently lose acknowledged entries. So a log that ends before its marker is refused.
 //!
-//! The mark is written after each sync and not synced itself: it may lie behind the log, never ahead. Before the log is
-//! cut at its end the mark is lowered, and that is synced. One that is damaged is as good as none.
-//! Never repairs. Called by `log_store`.
+//! The marker is written after each sync but is not synced itself, so it may be behind the log, never ahead. Before the
+//! log is truncated, the marker is lowered and synced. A corrupt marker is ignored. Called by `log_store`.
 
 use std::fs::File;
 use std::io;
@@ -20,18 +18,16 @@ use crate::disk;
 
 const FILE: &str = "mark";
 const FORMAT: u8 = 1;
-/// Far less than a sector, so that it is written whole or not at all.
+/// Much smaller than a disk sector, so that the write is atomic.
 const BYTES: usize = 56;
 
-/// What had been synced.
+/// The last log entry and vote known to have been synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct SyncedPosition {
-    /// The last entry.
     pub(super) last: Option<Position>,
     pub(super) vote: Option<VoteRecord>,
 }
 
-/// The file, and what is in it.
 #[derive(Debug)]
 pub(super) struct SyncMarker {
     file: File,
@@ -41,7 +37,7 @@ pub(super) struct SyncMarker {
 // === impl SyncMarker ===
 
 impl SyncMarker {
-    /// Opens the mark of a log, or makes one; what it says, if it was there and sound. Blocks.
+    /// Opens or creates the marker file. Also returns its content, if present and valid. Blocks.
     pub(super) fn open(dir: &Path) -> io::Result<(SyncMarker, Option<SyncedPosition>)> {
         let path = dir.join(FILE);
         let file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path)?;
@@ -55,26 +51,26 @@ impl SyncMarker {
         Ok((mark, found))
     }
 
-    /// Says what a log that was read through has, durably. Blocks.
+    /// Durably sets the marker to the position of a log that was just verified. Blocks.
     pub(super) fn begin(&self, dir: &Path, reached: SyncedPosition) -> io::Result<()> {
         self.write(reached)?;
         self.file.sync_all()?;
         disk::sync_dir(dir)
     }
 
-    /// The log was synced up to here. Blocks.
+    /// Records that the log was synced up to `last`. Blocks.
     pub(super) fn set_last(&self, last: Position) -> io::Result<()> {
         let reached = SyncedPosition { last: Some(last), ..*held(&self.reached) };
         self.write(reached)
     }
 
-    /// A vote was synced. Blocks.
+    /// Records that `vote` was synced. Blocks.
     pub(super) fn set_vote(&self, vote: VoteRecord) -> io::Result<()> {
         let reached = SyncedPosition { vote: Some(vote), ..*held(&self.reached) };
         self.write(reached)
     }
 
-    /// The log is about to be cut: from now on it may end before this index. Blocks.
+    /// Call before truncating the log at `since`, so that the shorter log is not mistaken for data loss. Blocks.
     pub(super) fn lower(&self, since: u64) -> io::Result<()> {
         let reached = *held(&self.reached);
         match reached.last {
@@ -94,8 +90,7 @@ impl SyncMarker {
 }
 
 impl SyncedPosition {
-    /// In which way a log falls short of what had been synced; nothing, if it does not. `term_at`: the term of an entry
-    /// that is still there.
+    /// Describes what the log has lost compared with this position, if anything. `term_at` looks up an entry's term.
     pub(super) fn missing(
         &self,
         last: Option<Position>,
@@ -189,7 +184,7 @@ mod tests {
         let vote = Some(VoteRecord::new(4, 8, true));
         assert_eq!(reached.missing(Some(at(3, 9)), vote, same), None);
         assert_eq!(reached.missing(Some(at(5, 20)), Some(VoteRecord::new(5, 1, false)), same), None);
-        // Cut off in front of it: the snapshot answers for it.
+        // The marked entry was purged, so a snapshot covers it.
         assert_eq!(reached.missing(Some(at(5, 20)), vote, |_| None), None);
         let missing = |last, vote| reached.missing(last, vote, same).unwrap();
         assert_eq!(missing(Some(at(3, 8)), vote), "it ends at entry 8, and entry 9 had been synced");

@@ -1,6 +1,6 @@
-//! Does this binary understand what lies on disk? The readers of the log's files, without a log.
+//! Exposes the decoders of the on-disk frames without a running Raft node.
 //!
-//! Pure. Called by the tests that give them bytes nobody wrote.
+//! Pure. Used by fuzz tests.
 
 use openraft::EntryPayload;
 
@@ -12,19 +12,17 @@ use crate::engine::STATE_VERSION;
 /// What a frame holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stored {
-    /// An entry of the log.
     Entry,
-    /// What an entry carries: commands, each read too.
+    /// An entry's batch; each command in it is decoded too.
     Batch,
-    /// State at some entry.
     Snapshot,
     Vote,
 }
 
-/// Reads a frame as a server does that starts, and writes again what it understood.
+/// Decodes a frame as a starting server would, and encodes the result again.
 ///
 /// # Errors
-/// When it is damaged, newer, or not understood.
+/// If the frame is corrupt, too new, or cannot be decoded.
 pub fn understand(stored: Stored, frame: &[u8]) -> Result<Vec<u8>, CodecError> {
     match stored {
         Stored::Entry => {
@@ -50,7 +48,7 @@ pub fn understand(stored: Stored, frame: &[u8]) -> Result<Vec<u8>, CodecError> {
     }
 }
 
-/// As the state machine asks before it applies.
+/// The same version check that the state machine makes before applying a batch.
 fn known(batch: &Batch) -> Result<(), CodecError> {
     if batch.version > STATE_VERSION { Err(CodecError::Newer { found: batch.version }) } else { Ok(()) }
 }

@@ -1,6 +1,6 @@
-//! Messages between servers as bytes: what goes into a `PeerMessage` and comes out of it.
+//! Encodes and decodes the bodies of `PeerMessage`, the envelope for RPCs between servers.
 //!
-//! Never sends. A message names the server it is for, because an address can pass on to another server.
+//! Each message names its target server, because an address may have been reassigned to a different server.
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use proto::id::{ProjectName, ServerId};
@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::codec::{self, CodecError};
 use super::type_config::{Applied, Encoded, LogId, SnapshotMeta, TypeConfig, Vote};
 
-/// The bodies' format.
+/// Version of the body encoding.
 pub const FORMAT: u32 = 1;
 
-/// What is sent, and what the others answer.
+/// A request or response that can be sent in a `PeerMessage`.
 pub(super) trait Message: Serialize + DeserializeOwned {}
 
 impl Message for AppendEntriesRequest<TypeConfig> {}
@@ -27,7 +27,7 @@ impl Message for PreVote {}
 impl Message for ForwardedCommands {}
 impl Message for ForwardedOutcomes {}
 
-/// A snapshot, before its bytes.
+/// The header sent before a snapshot's data.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Described {
@@ -35,7 +35,7 @@ pub(super) struct Described {
     pub(super) meta: SnapshotMeta,
 }
 
-/// "Would I be elected?"
+/// A pre-vote request: asks a voter whether it would vote for the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PreVote {
@@ -43,14 +43,14 @@ pub struct PreVote {
     pub(super) last: Option<LogId>,
 }
 
-/// Who asks for a command, by which call, as the server found out that was asked.
+/// The caller and gRPC method behind a forwarded command, as authenticated by the forwarding server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Requester {
-    /// Who, in the audit's words.
+    /// The caller's name, such as `operator/alice`.
     pub who: String,
     pub call: String,
-    /// The project that who asks is held to.
+    /// The project the caller is restricted to, if any.
     pub project: Option<ProjectName>,
 }
 
@@ -59,7 +59,7 @@ pub struct Requester {
 #[serde(deny_unknown_fields)]
 pub struct ForwardedCommand {
     pub asked: Requester,
-    /// The State version that it needs.
+    /// The minimum State version that supports the command.
     pub(super) version: u32,
     /// The command, encoded as for the log.
     pub(super) command: Encoded,
@@ -69,31 +69,31 @@ pub struct ForwardedCommand {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ForwardedCommands {
-    /// In the order in which they were asked for.
+    /// In arrival order.
     pub commands: Vec<ForwardedCommand>,
 }
 
-/// What became of them, one by one.
+/// The leader's response to `ForwardedCommands`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ForwardedOutcomes {
-    /// In the same order.
+    /// One result per command, in request order.
     pub each: Vec<Result<Applied, ForwardError>>,
 }
 
-/// Why a command has no outcome, as the leader says it.
+/// Why the leader has no outcome for a forwarded command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum ForwardError {
-    /// Who asks may not, or not any more.
+    /// The caller lacks permission.
     Forbidden {
-        /// It is known who that is.
+        /// True if the caller is authenticated but not authorized.
         is_known: bool,
         why: String,
     },
-    /// It does not lead.
+    /// The receiving server is not the leader.
     NotLeading,
-    /// It may be in the log, or get there.
+    /// The command may or may not commit.
     Unknown { cause: String },
 }
 
@@ -101,26 +101,19 @@ pub enum ForwardError {
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
     #[error("this is server {found}, the message is for {wanted}: an address has passed on to another server")]
-    Astray {
-        /// Who reads it.
-        found: ServerId,
-        /// Whom it is for.
-        wanted: ServerId,
-    },
-    /// It is of a later form.
+    Astray { found: ServerId, wanted: ServerId },
     #[error("the message has format {0}, this server knows {FORMAT}; upgrade it")]
     Newer(u32),
-    /// It makes no sense.
     #[error("the message cannot be read: {0}")]
     Unreadable(#[from] CodecError),
 }
 
-/// For, or from, a server.
+/// Encodes a request to `server`, or a response from it.
 pub(super) fn pack(server: ServerId, body: &impl Message) -> Result<v1::PeerMessage, WireError> {
     Ok(v1::PeerMessage { server: server.0, format: FORMAT, body: codec::encode_body(body)? })
 }
 
-/// Of a message that is for, or from, a server.
+/// Decodes a request to `server`, or a response from it. Fails if the message names another server.
 pub(super) fn unpack<T: Message>(server: ServerId, message: &v1::PeerMessage) -> Result<T, WireError> {
     if message.server != server.0 {
         return Err(WireError::Astray { found: server, wanted: ServerId(message.server) });

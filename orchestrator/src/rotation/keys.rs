@@ -1,4 +1,4 @@
-//! This server's file of keys: what State asks for is fetched and kept, what State gave up is given up.
+//! Keeps this server's key file in step with State: fetches missing sealing keys and deletes retired ones.
 
 use proto::revision::Revision;
 use proto::v1;
@@ -13,16 +13,15 @@ use crate::pki::seal::{SealError, SealingKey};
 use crate::pki::sealer::Sealer;
 use crate::raft::{Leadership, Peers, RaftHandle};
 
-/// How long an answer may take.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// The keys, and what is about to become of them.
+/// Reconciles this server's sealing keys with State.
 #[derive(Debug)]
 pub(super) struct Keys {
     raft: RaftHandle,
     sealer: Arc<Sealer>,
     peers: Arc<Peers>,
-    /// Those that may go once State as of this revision is in a snapshot.
+    /// Retired keys that may be deleted once a snapshot covers this revision.
     going: Option<(Vec<String>, Revision)>,
 }
 
@@ -33,7 +32,7 @@ impl Keys {
         Keys { raft, sealer, peers, going: None }
     }
 
-    /// Does what is to be done now. True: there is nothing more until State changes. `Err`: what is in the way.
+    /// Fetches missing keys and deletes retired ones. Returns true if nothing is left to do until State changes.
     pub(super) async fn settle(&mut self, state: &State) -> Result<bool, String> {
         for id in rules::needed(state) {
             if !self.sealer.holds(id) {
@@ -52,7 +51,7 @@ impl Keys {
         self.write(move |sealer| sealer.keep(key)).await
     }
 
-    /// A key of the leader's, which has it or draws another; or of a server that says that it has it.
+    /// Fetches a key from the leader, or else from any server that has announced it.
     async fn fetch(&self, state: &State, id: &str) -> Result<SealingKey, String> {
         let leader = match &*self.raft.leadership().borrow() {
             Leadership::Following { leader: Some(leader) } => Some(leader.address.clone()),
@@ -85,7 +84,7 @@ impl Keys {
         SealingKey::read(&given).filter(|key| key.id() == id).ok_or_else(|| "it gave another key".to_owned())
     }
 
-    /// A server that starts again begins with its snapshot: the key goes when that is one which needs it no more.
+    /// Deletes retired keys, but only once the newest snapshot no longer needs them: a restart begins from it.
     async fn give_up(&mut self, state: &State) -> Result<bool, String> {
         let held = self.sealer.held().borrow().clone();
         let gone: Vec<String> = held.into_iter().filter(|id| state.sealing().is_retired(id)).collect();

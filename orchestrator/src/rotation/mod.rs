@@ -1,17 +1,16 @@
-//! Another sealing key takes the place of the one in use, while everything goes on. Two tasks of each server.
+//! Online rotation of the sealing key, which encrypts secrets in the Raft log. Each server runs two tasks for it.
 //!
 //! # Flow
-//! An admin asks (`api`), the log has it, and from there on each server does its part: `hold` takes the new key into this
-//! server's file, which `servers/announce` says, and gives the old one up at the end; `lead` moves the rotation on while
-//! this server leads. `rules` says what is next.
+//! An admin's request (`api`) is committed to the log. On every server, `hold` stores the new key, which
+//! `servers/announce` then reports, and finally deletes the old one. On the leader, `lead` proposes the steps that
+//! `rules` chooses.
 //!
 //! # Guarantees
-//! A key never enters the log. It is on the disk of every server before anything is sealed with it, and is given up by a
-//! server only once a State in which nothing is sealed with it is in a snapshot on that server's disk: whenever a process
-//! is killed, what is in State opens with what is in the file.
+//! Keys never enter the log. A key is on every server's disk before it encrypts anything, and a server deletes it only
+//! after saving a snapshot that no longer needs it. So after any crash, the key file can decrypt all of State.
 //!
 //! # Caveats
-//! A server that is away holds a rotation up until it comes back or is removed.
+//! An unreachable server blocks a rotation until it returns or is removed.
 
 mod keys;
 pub mod rules;
@@ -26,18 +25,18 @@ use crate::pki::sealer::Sealer;
 use crate::raft::{Peers, RaftHandle};
 use keys::Keys;
 
-/// Before what failed is tried again.
+/// Retry delay after a failure.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Why a rotation does not go on, as its leader found; empty: it does.
+/// The error currently blocking a rotation on the leader; empty if there is none.
 pub type Trouble = watch::Receiver<String>;
 
-/// Where `lead` says what the matter is, and where it is read.
+/// Creates the channel through which `lead` reports a blocked rotation to the API.
 pub fn trouble() -> (watch::Sender<String>, Trouble) {
     watch::channel(String::new())
 }
 
-/// Has the keys on disk that State asks for, and none that it gave up, until stopped.
+/// Keeps the key file in step with State, until stopped.
 pub async fn hold(raft: RaftHandle, sealer: Arc<Sealer>, peers: Arc<Peers>, stop: CancellationToken) {
     let mut states = raft.state();
     let mut keys = Keys::new(raft, sealer, peers);
@@ -63,7 +62,7 @@ pub async fn hold(raft: RaftHandle, sealer: Arc<Sealer>, peers: Arc<Peers>, stop
     }
 }
 
-/// Moves a rotation on whenever this server leads, until stopped.
+/// Drives a rotation forward whenever this server is the leader, until stopped.
 pub async fn lead(raft: RaftHandle, sealer: Arc<Sealer>, stuck: watch::Sender<String>, stop: CancellationToken) {
     let mut states = raft.state();
     let mut leadership = raft.leadership();
@@ -73,7 +72,7 @@ pub async fn lead(raft: RaftHandle, sealer: Arc<Sealer>, stuck: watch::Sender<St
         let has = |id: &str| sealer.holds(id) || sealer.drawn(id).is_some();
         let next = rules::next(&state, has).filter(|_| leads);
         let problem = match next {
-            // Its State is that of the answer by now: the next step is looked for at once.
+            // On success State already includes the step, so look for the next one at once.
             Some(step) => match steps::take(&raft, &sealer, &state, step).await {
                 Ok(()) => {
                     stuck.send_replace(String::new());

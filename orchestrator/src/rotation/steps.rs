@@ -1,4 +1,4 @@
-//! The leader's steps of a rotation: each is one command of the log or a few.
+//! Carries out the steps of a key rotation on the leader, each as one or a few Raft commands.
 //!
 //! Never decides which one is next: `rules` does.
 
@@ -13,7 +13,7 @@ use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, RaftHandle};
 
-/// Takes a step. `Err`: why nothing has changed, in words.
+/// Carries out one step. `Err` describes why it changed nothing.
 pub(super) async fn take(
     raft: &RaftHandle,
     sealer: &Arc<Sealer>,
@@ -38,7 +38,7 @@ pub(super) async fn take(
                 commands.extend(content.map(|content| Command::Reseal { part, from: keys.from.clone(), content }));
             }
             let answers = join_all(commands.into_iter().map(|command| propose(raft, command))).await;
-            // One that changed something is a step; the others are found again.
+            // Any success is progress; the next step picks up the parts that failed.
             match answers.iter().any(Result::is_ok) {
                 true => Ok(()),
                 false => answers.into_iter().find(Result::is_err).unwrap_or_else(|| Err("nothing is left".to_owned())),
@@ -52,7 +52,7 @@ pub(super) async fn take(
     }
 }
 
-/// The same content under the new key; `None`: it is gone meanwhile.
+/// Re-encrypts one part with the new key; `None` if the part no longer exists.
 fn resealed(
     sealer: &Sealer,
     state: &State,

@@ -1,4 +1,4 @@
-//! The four doors, each with its gate: two unix sockets, and two TCP ports that only TLS goes through.
+//! The four gRPC endpoints: two unix sockets and two TLS ports, each behind the authorization layer.
 //!
 //! Operators and agents have ports of their own, so that the load of one does not delay the other.
 
@@ -31,20 +31,20 @@ use crate::servers::ServersDoor;
 
 /// Longest an operator's unary call may take, in seconds. Streams are bounded by keepalive instead.
 const CALL_MAX_S: u64 = 30;
-/// Between keepalives of an idle connection, in seconds: strangers of whom nothing is heard for 8 s are closed.
+/// HTTP/2 keepalive interval. Must be below the 8 s idle timeout for clients without a certificate.
 const KEEPALIVE_S: u64 = 5;
 /// Longest wait for a keepalive's answer, in seconds.
 const KEEPALIVE_ANSWER_S: u64 = 10;
 /// Streams of one connection at once.
 const STREAMS_MAX: u32 = 1024;
-/// Bytes of one message before its sender is known.
+/// Maximum message size for the enrolment service, which accepts unauthenticated callers.
 const STRANGERS_MESSAGE_MAX_BYTES: usize = 16 * 1024;
 
-/// The schemas of all services that the doors serve.
+/// The protobuf descriptors of all served gRPC services.
 pub(super) const SCHEMAS: [&[u8]; 3] =
     [proto::v1::DESCRIPTOR, tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET];
 
-/// The two TCP doors.
+/// The two TLS listeners: one for operators, one for agents and servers.
 #[derive(Debug)]
 pub(super) struct Ports {
     listeners: [Listener; 2],
@@ -55,7 +55,7 @@ pub(super) struct Ports {
 // === impl Ports ===
 
 impl Ports {
-    /// Takes both ports; nobody is let in before `serve`.
+    /// Binds both ports. Connections are accepted only after `serve`.
     pub(super) fn open(
         tcp: &Tcp,
         tls: &watch::Receiver<Arc<TlsConfig>>,
@@ -72,17 +72,17 @@ impl Ports {
         Ok(Ports { listeners, opened, advertised })
     }
 
-    /// Where it listens: operators, agents.
+    /// The bound addresses: operators first, then agents.
     pub(super) fn opened(&self) -> [SocketAddr; 2] {
         self.opened
     }
 
-    /// What others are told: operators, agents.
+    /// The advertised addresses: operators first, then agents.
     pub(super) fn advertised(&self) -> [String; 2] {
         self.advertised.clone()
     }
 
-    /// Lets callers in, behind the gate.
+    /// Starts serving gRPC on both ports.
     pub(super) async fn serve(
         self,
         rooms: Rooms,
@@ -115,7 +115,7 @@ impl Ports {
     }
 }
 
-/// What is behind the doors.
+/// The gRPC service implementations and the forwarding layer, shared by all endpoints.
 #[derive(Debug, Clone)]
 pub(super) struct Rooms {
     pub(super) api: Api,
@@ -124,7 +124,7 @@ pub(super) struct Rooms {
     pub(super) forward: Forward,
 }
 
-/// The gate first: what comes to be passed on may be made by who asks.
+/// `Gate` is the outer layer, so that only authorized calls are forwarded.
 type Door = Server<Stack<Forward, Stack<Gate, Identity>>>;
 
 fn door(gate: &Gate, forward: &Forward) -> Door {
@@ -151,7 +151,7 @@ fn control(api: Api) -> ControlServer<Api> {
     ControlServer::new(api).max_decoding_message_size(MESSAGE_MAX_BYTES).max_encoding_message_size(usize::MAX)
 }
 
-/// The cluster's port: agents, other servers, and what those pass on for operators.
+/// The services on the cluster port: for agents, for other servers, and for forwarded operator calls.
 fn cluster_routes(rooms: &Rooms) -> Routes {
     let servers = ServersServer::new(rooms.servers.clone())
         .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
@@ -166,7 +166,7 @@ fn agents_routes(dispatcher: Dispatcher) -> Routes {
     Routes::new(agents)
 }
 
-/// The operators' door on this host.
+/// Serves the operator API on its unix socket.
 pub(super) async fn local_api(rooms: Rooms, gate: Gate, listener: UnixListener, stop: CancellationToken) {
     let served = door(&gate, &rooms.forward)
         .timeout(Duration::from_secs(CALL_MAX_S))
@@ -178,7 +178,7 @@ pub(super) async fn local_api(rooms: Rooms, gate: Gate, listener: UnixListener, 
     }
 }
 
-/// The agents' door on this host.
+/// Serves the agent API on its unix socket.
 pub(super) async fn local_agents(rooms: Rooms, gate: Gate, listener: UnixListener, stop: CancellationToken) {
     let served = door(&gate, &rooms.forward)
         .add_routes(agents_routes(rooms.dispatcher))

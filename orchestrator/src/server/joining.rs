@@ -1,8 +1,8 @@
-//! How a server with an empty data directory becomes one of a cluster: by a join token, before its log is opened.
+//! Joins a new server to an existing cluster with a join token, before its Raft log is opened.
 //!
 //! # Guarantees
-//! Its id and key are on disk before they are shown: an answer that was lost is asked for again with the same ones. The
-//! cluster's sealing keys are written where they belong, apart from the data, and nowhere else.
+//! The server's id and private key are saved before enrolling, so a retry after a lost response uses the same ones. The
+//! sealing keys it receives are written only to the key file, outside the data directory.
 
 use getrandom::u64 as random;
 use proto::id::ServerId;
@@ -19,11 +19,11 @@ use crate::pki::key_file::keep_given;
 use crate::pki::seal::SealError;
 use crate::raft::PeerIdentity;
 
-/// The identity a server joined with.
+/// File with the credentials received on joining.
 const IDENTITY: &str = "identity";
-/// Id and key of one that is about to join.
+/// File with the id and private key of a join in progress.
 const JOINING: &str = "joining";
-/// Before an attempt that may go better is made again.
+/// Retry delay after a transient enrolment error.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// How a server finds the cluster that it joins.
@@ -34,12 +34,10 @@ pub struct Join {
     pub token: JoinToken,
 }
 
-/// Why a server did not join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     #[error("cannot {verb} {path}: {source}")]
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
-    /// What was kept is no identity.
     #[error(
         "the identity in {path} cannot be used: {source}; restore it from a backup, or remove the server from the cluster, \
          empty the directory and let it join anew"
@@ -47,25 +45,23 @@ pub enum JoinError {
     StoredIdentity { path: PathBuf, source: KeptError },
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// The cluster says no.
     #[error("cannot join: {0}")]
     Enrol(#[from] EnrolError),
     #[error(transparent)]
     Seal(#[from] SealError),
 }
 
-/// A server that was let in.
+/// The result of a successful join.
 #[derive(Debug)]
 pub(super) struct Joined {
-    /// The id it drew.
     pub(super) id: ServerId,
-    /// What it shows until it knows the authority.
+    /// The TLS credentials to use until this server has the CA and can issue its own.
     pub(super) identity: PeerIdentity,
-    /// Whom it asks before it knows who leads.
+    /// Servers to contact until the leader is known.
     pub(super) servers: Vec<String>,
 }
 
-/// What an earlier start was let in with.
+/// Loads the credentials saved when this server joined, if any.
 pub(super) fn earlier(data_dir: &Path) -> Result<Option<Joined>, JoinError> {
     let path = data_dir.join(IDENTITY);
     let Some(bytes) = read(&path)? else { return Ok(None) };
@@ -112,7 +108,7 @@ fn joined(kept: &StoredIdentity) -> Result<Joined, KeptError> {
     Ok(Joined { id, identity, servers: kept.servers.clone() })
 }
 
-/// The id and key of an attempt that did not end, or new ones: 8 bytes, then PKCS#8.
+/// Loads the id and key of an interrupted join, or generates and saves new ones. Format: 8-byte id, then PKCS#8.
 fn drawn(data_dir: &Path) -> Result<(ServerId, PrivateKey), JoinError> {
     let path = data_dir.join(JOINING);
     if let Some(bytes) = read(&path)?
@@ -137,7 +133,7 @@ fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, JoinError> {
     }
 }
 
-/// For the owner's eyes.
+/// Atomically writes a file that only its owner can read.
 fn write(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), JoinError> {
     let written = disk::write_whole(dir, name, bytes).map(drop);
     written.map_err(|source| JoinError::File { verb: "write", path: dir.join(name), source })

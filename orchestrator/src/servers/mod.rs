@@ -1,6 +1,6 @@
-//! The servers' door: the log's messages of other servers, what each says of itself, and the sealing keys that one lacks.
+//! The server-to-server gRPC service: Raft RPCs, forwarded commands, announcements and sealing key transfer.
 //!
-//! Never decides who is a member: `membership` does. Who may call is `access`'s.
+//! Membership decisions are in `membership`, authorization is in `access`.
 
 mod announce;
 
@@ -26,7 +26,6 @@ pub struct ServersDoor {
 // === impl ServersDoor ===
 
 impl ServersDoor {
-    /// Before this server's log and keys.
     pub fn new(raft: RaftHandle, sealer: Arc<Sealer>) -> ServersDoor {
         let door = raft.door();
         ServersDoor { raft, door, sealer }
@@ -88,7 +87,7 @@ impl Servers for ServersDoor {
         &self,
         request: Request<v1::FetchSealingKeyRequest>,
     ) -> Result<Response<v1::FetchSealingKeyResponse>, Status> {
-        // A server was given the keys of its day when it joined: it is no more than it would be given now.
+        // Any member may fetch any key: a server that joined now would receive them all anyway.
         let found = self.sealer.key(&request.get_ref().id);
         let key = found.ok_or_else(|| Status::not_found("this server does not have that sealing key"))?;
         Ok(Response::new(v1::FetchSealingKeyResponse { key: key.bytes().to_vec() }))

@@ -1,17 +1,17 @@
-//! The output of several containers in the order of its times. Pure: the time is an argument.
+//! Merges the logs of several containers by timestamp. Pure: the current time is an argument.
 //!
-//! Each feed brings one container's lines in their order. The earliest of the first lines goes next, once every other feed has
-//! shown its own. Of what is followed a silent feed would hold up all others: there it is waited for a moment only.
+//! Each feed holds one container's lines in order. The earliest line is emitted once every feed has a line to compare.
+//! In follow mode an idle feed would block the others, so it is waited for only briefly.
 
 use proto::v1;
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long a feed that has no line is waited for, if it is followed.
+/// In follow mode, how long to wait for an idle feed.
 const SILENT_MS: u64 = 300;
-/// How long a line waits, beside silent feeds, for earlier ones that are still on their way.
+/// While some feed is idle, how long a line is held back in case an earlier one is still in transit.
 const UNDER_WAY_MS: u64 = 100;
 
-/// Feeds by their tasks. `H`: what is dropped once the lines that came with it are sent.
+/// One feed per task. `H` is a guard, dropped once the lines pushed with it have been emitted.
 #[derive(Debug)]
 pub(super) struct Merge<H> {
     follows: bool,
@@ -29,19 +29,17 @@ struct Feed<H> {
 struct Batch<H> {
     lines: v1::LogLines,
     arrived_ms: u64,
-    /// What of it was sent: lines and bytes.
+    /// The number of lines and bytes already emitted.
     sent: (usize, usize),
     _guard: H,
 }
 
-/// What is to be done.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum MergeStep {
-    /// These lines go out.
     Lines(v1::LogLines),
-    /// Something has to come first; at this moment it is not waited for any longer.
+    /// Wait for more input, but no later than this time in milliseconds, if given.
     Wait(Option<u64>),
-    /// All feeds are over.
+    /// All feeds have ended.
     Over,
 }
 
@@ -52,7 +50,7 @@ impl<H> Merge<H> {
         Merge { follows, feeds: BTreeMap::new() }
     }
 
-    /// A container's lines will come.
+    /// Adds a feed for a task.
     pub(super) fn begin(&mut self, task: u64, now_ms: u64) {
         self.feeds.insert(task, Feed { batches: VecDeque::new(), silent_since_ms: now_ms, is_over: false });
     }
@@ -66,14 +64,13 @@ impl<H> Merge<H> {
         }
     }
 
-    /// No more will come.
+    /// Marks a task's feed as ended.
     pub(super) fn end(&mut self, task: u64) {
         if let Some(feed) = self.feeds.get_mut(&task) {
             feed.is_over = true;
         }
     }
 
-    /// What goes out next.
     pub(super) fn next(&mut self, now_ms: u64) -> MergeStep {
         self.feeds.retain(|_, feed| !(feed.is_over && feed.batches.is_empty()));
         let (mut first, mut second_at): (Option<(u64, u64)>, u64) = (None, u64::MAX);
@@ -121,7 +118,7 @@ impl<H> Batch<H> {
         self.lines.at_unix_ns.get(self.sent.0).copied().unwrap_or_default()
     }
 
-    /// Its lines up to that time, the first one in any case.
+    /// Takes the lines with timestamps up to `at_unix_ns`, and always at least one.
     fn until(&mut self, at_unix_ns: u64) -> v1::LogLines {
         let (begun, lengths) = (self.sent, &self.lines.lengths);
         let more = self.lines.at_unix_ns.iter().skip(begun.0 + 1).take_while(|at| **at <= at_unix_ns).count();
@@ -156,7 +153,7 @@ mod tests {
         merge
     }
 
-    /// All that goes out now, and what it ends with.
+    /// Drains the merge; returns the emitted text and the final step.
     fn out(merge: &mut Merge<()>, now_ms: u64) -> (String, MergeStep) {
         let mut text = String::new();
         loop {
@@ -212,7 +209,7 @@ mod tests {
         assert_eq!(out(&mut merge, 1_050 + SILENT_MS), ("1@20 ".into(), MergeStep::Wait(None)));
     }
 
-    /// Whatever comes in whichever pieces, all of it goes out, in order.
+    /// However the input is batched, every line is emitted in order.
     #[test]
     fn nothing_is_lost_or_doubled_whatever_the_pieces() {
         let mut random = 7_u64;

@@ -1,7 +1,7 @@
-//! One container's output on its way from its agent: read on behind the last line when a connection breaks, and, if it is
-//! followed, when its process starts again.
+//! Reads one container's log from its agent. Resumes after the last line when the connection breaks or, in follow mode,
+//! when the container restarts.
 //!
-//! Never drops a line: it reads no further than there is room. Called by `logs`, which merges what several of these bring.
+//! Applies backpressure instead of dropping lines. Called by `logs`, which merges several readers.
 
 use proto::id::TaskId;
 use proto::log_lines::LogPosition;
@@ -18,26 +18,24 @@ use crate::switchboard::{Feed, Pushed, Switchboard};
 
 /// Messages of one container that may wait to be merged.
 const MESSAGES_WAITING: usize = 4;
-/// How long an agent may take to begin.
+/// Timeout for the agent's first message.
 const BEGINS_WITHIN: Duration = Duration::from_secs(10);
-/// A container that showed no line for so long had none: what it writes from then on is new.
+/// After this long without a line the backlog is taken to be empty, so a retry resumes from when the stream opened.
 const READ_WITHIN: Duration = Duration::from_secs(3);
-/// Before an agent is asked again.
+/// Delay before reopening the log stream.
 const AGAIN: Duration = Duration::from_millis(500);
-/// How often it is asked again without a line between, unless the output is followed.
+/// Maximum consecutive attempts that yield no line. Does not apply in follow mode.
 const ASKED_MAX: u32 = 20;
 
-/// What a reader brings.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// Lines, with the room that they take.
+    /// Lines, with the permit that bounds how many batches are buffered.
     Lines(v1::LogLines, OwnedSemaphorePermit),
-    /// Something to be told at once.
+    /// A status or problem report, sent to the client without merging.
     Note(v1::LogLines),
     Over(u64),
 }
 
-/// One container's output.
 #[derive(Debug)]
 pub(super) struct Reader {
     id: TaskId,
@@ -48,22 +46,21 @@ pub(super) struct Reader {
     states: watch::Receiver<Arc<State>>,
     events: mpsc::UnboundedSender<Event>,
     permits: Arc<Semaphore>,
-    /// The problem that was told last: none is told twice in a row.
+    /// The last problem reported, to avoid repeating it.
     last_problem: String,
-    /// When its agent began to read, by the node's clock, and by ours.
+    /// When the agent opened the log: in Unix milliseconds on the node, and on this server's clock.
     opened: (u64, Instant),
 }
 
-/// How a reading ended.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
-    /// With the log.
+    /// The end of the log was reached.
     Complete,
-    /// On the way; it may go better the next time.
+    /// The connection failed; a retry may succeed.
     Cut(String),
-    /// The agent says why there is no more.
+    /// The agent reported an error.
     Refused(String),
-    /// Nobody reads any more.
+    /// The client has disconnected.
     Unread,
 }
 
@@ -93,7 +90,7 @@ impl Reader {
             if self.query.follow && (ended == Ended::Complete || self.opened.1.elapsed() >= READ_WITHIN) {
                 self.position.begin(self.opened.0);
             }
-            // It was asked to stop, and what runs no more has said all.
+            // A task that is being stopped has no more output, so an error from its agent is not reported.
             let is_going = self.states.borrow().task(self.id).is_none_or(|task| !task.is_wanted());
             match ended {
                 Ended::Unread => return,
@@ -113,7 +110,7 @@ impl Reader {
         let _ = self.events.send(Event::Over(self.id.0));
     }
 
-    /// The task, once it has a container on a node that answers. Says what is in the way.
+    /// Returns the task once it has a container on a reachable node. Reports any obstacle to the client.
     async fn container(&mut self) -> Option<Arc<Task>> {
         loop {
             let state = self.states.borrow_and_update().clone();
@@ -123,7 +120,7 @@ impl Reader {
             if task.status.phase == Phase::Stopped {
                 return None;
             }
-            // Also while it is tried again.
+            // Includes a task whose failed first start is being retried.
             let never_started = task.status.phase == Phase::Failed
                 || (task.status.failures_in_a_row > 0 && task.status.started_at.is_none());
             if is_lost || task.status.phase == Phase::Failed {
@@ -145,7 +142,8 @@ impl Reader {
         }
     }
 
-    /// Waits until the task's process may write again. While it seems to run, its agent has not told yet, or the engine was away.
+    /// Waits for the task to restart or change phase. If it still shows as running, waits only briefly: its status may
+    /// be stale, or Docker was unavailable.
     async fn next_start(&mut self, seen: &TaskStatus) {
         let (id, was) = (self.id, (seen.incarnation, seen.phase));
         let is_another =
@@ -168,7 +166,7 @@ impl Reader {
         let _ = self.events.send(Event::Note(note));
     }
 
-    /// Reads once, from behind the last line.
+    /// Opens the log once and reads from after the last line received.
     async fn read(&mut self, task: &Task) -> Ended {
         let mut query = v1::LogQuery { batched: true, ..self.query };
         if let Some(since) = self.position.since_unix_ms() {
@@ -221,7 +219,7 @@ impl Reader {
         }
     }
 
-    /// Which container it is, without lines.
+    /// An empty batch that only identifies the container.
     pub(super) fn named(&self) -> v1::LogLines {
         v1::LogLines { source: self.source.clone(), task: self.id.0, ..v1::LogLines::default() }
     }

@@ -1,4 +1,4 @@
-//! What openraft asks of the log: votes and entries written and synced, on threads that may block.
+//! openraft's log storage traits for `LogStore`. Writes and syncs run on blocking threads.
 
 use std::fmt::Debug;
 use std::io;
@@ -14,11 +14,11 @@ use crate::raft::record::{self, Position, VoteRecord};
 use crate::raft::sync_marker::SyncMarker;
 use crate::raft::type_config::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote};
 
-/// Bytes of entries handed to one replication message, but for a single larger entry.
+/// Size limit of one replication message; a single larger entry is still sent.
 const READ_MAX_BYTES: usize = 4 << 20;
 
 impl LogStore {
-    /// Runs on a thread that may block, then syncs. The first error is final.
+    /// Runs a write transaction on a blocking thread and syncs it. Any error stops the store for good.
     pub(super) async fn durably(
         &self,
         write: impl FnOnce(&mut Tables<'_>) -> io::Result<()> + Send + 'static,
@@ -26,7 +26,7 @@ impl LogStore {
         self.durably_then(write, |_| Ok(())).await
     }
 
-    /// The same, and then marks what was synced.
+    /// Like `durably`, then updates the sync marker with `mark`.
     async fn durably_then(
         &self,
         write: impl FnOnce(&mut Tables<'_>) -> io::Result<()> + Send + 'static,
@@ -66,7 +66,7 @@ impl LogStore {
         Err(StorageIoError::read_logs(self.fault.report(cause)).into())
     }
 
-    /// Waits until a durable snapshot covers the log up to this index: openraft cuts while it is still installing one.
+    /// Waits until a durable snapshot covers `index`, because openraft may purge while it is still installing one.
     async fn await_snapshot(&self, index: u64) -> Result<(), AnyError> {
         let Some(reach) = &self.snapshots_reach else { return Ok(()) };
         let mut reach = reach.clone();
