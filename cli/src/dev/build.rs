@@ -16,7 +16,7 @@ use crate::output::Terminal;
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::table::{cut, one_line};
 
-/// Builds the image of a service; returns its content's identity, `sha256:...`. `agent_dir`: data of the agent that removes it one day.
+/// Builds a service's image and returns its id. `agent_dir`: data directory of the agent that garbage-collects it.
 pub async fn image(
     terminal: &mut Terminal,
     (docker, agent_dir): (&str, Option<&Path>),
@@ -38,13 +38,13 @@ pub async fn image(
     Ok(id)
 }
 
-/// The identity of the image that has this name now, if there is one.
+/// The id of the local image with this tag, if any.
 pub async fn present(docker: &str, service: &ServiceName, tag: &str) -> Result<Option<String>, Failure> {
     let image = DockerRuntime::new(docker).image(tag).await;
     Ok(image.map_err(|e| failed(service, &e.to_string()))?.map(|image| image.id))
 }
 
-/// On a terminal one line that is overwritten; elsewhere the steps.
+/// Shows build progress: one line updated in place on a terminal, otherwise one line per step.
 fn show(terminal: &mut Terminal, width: usize, line: &BuildLine) {
     let text = match line {
         BuildLine::Step { place, instruction, is_cached } => {

@@ -1,6 +1,6 @@
-//! What an agent needs of this machine, checked before anything is made: root, and a Docker Engine that answers.
+//! Preflight checks for running an agent on this machine: root, and a reachable Docker Engine.
 //!
-//! Never changes anything. Called by `command/dev` and `command/cluster`.
+//! Changes nothing. Called by `command/dev` and `command/cluster`.
 
 use std::time::Duration;
 
@@ -11,10 +11,9 @@ use tokio::time::timeout;
 use crate::exit::Failure;
 
 const PING_DEADLINE: Duration = Duration::from_secs(5);
-/// The Docker Engine where none is named.
 pub const DOCKER_DEFAULT: &str = "unix:///var/run/docker.sock";
 
-/// Root: the resolver listens on port 53, secrets live in memory file systems, routes are set.
+/// Requires root: the agent serves DNS on port 53 and mounts a tmpfs for secrets.
 pub fn root(what: &str, hint: &str) -> Result<(), Failure> {
     if rustix::process::geteuid().is_root() {
         return Ok(());
@@ -23,7 +22,7 @@ pub fn root(what: &str, hint: &str) -> Result<(), Failure> {
     Err(Failure::refused(format!("{what} needs root: {why}")).hint(hint))
 }
 
-/// The Docker Engine answers.
+/// Checks that Docker responds on a local unix socket.
 pub async fn docker(endpoint: &str) -> Result<(), Failure> {
     let Some(path) = endpoint.strip_prefix("unix://") else {
         return Err(Failure::usage(format!(

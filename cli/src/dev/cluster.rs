@@ -1,6 +1,4 @@
-//! Server and agent in this process: started, asked to stop, cleaned up after.
-//!
-//! The only place of ctl, beside `build`, that names the server and the agent. Called by `command/dev`.
+//! Starts, stops and cleans up a dev cluster: a server and an agent inside this process. Called by `command/dev`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -16,28 +14,27 @@ use tokio_util::sync::CancellationToken;
 
 use super::turn::Turn;
 
-/// What a dev cluster is made of.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DevConfig {
     pub name: String,
-    /// Its directory, which exists, is ours alone, and is locked by this process.
+    /// The cluster's directory. Must exist, be private, and be locked by this process.
     pub dir: PathBuf,
-    /// Range of the containers' addresses; `None`: the one in its state, or the first free one.
+    /// The containers' address range. `None`: the stored one, or for a new cluster the first free one.
     pub range: Option<String>,
     /// The Docker Engine, `unix:///var/run/docker.sock`.
     pub docker: String,
-    /// What its containers may ask for beyond the ordinary.
+    /// Extra privileges that containers may request (`--allow`).
     pub allow: BTreeSet<Permission>,
     /// The labels of its node, for placement.
     pub labels: BTreeMap<String, String>,
 }
 
 impl DevConfig {
-    /// Where the operators' door is.
+    /// The unix socket that ctl connects to.
     pub fn api_socket(&self) -> PathBuf {
         self.dir.join("api.sock")
     }
-    /// Where the agents' door is.
+    /// The unix socket that the agent connects to.
     pub fn agents_socket(&self) -> PathBuf {
         self.dir.join("agents.sock")
     }
@@ -65,7 +62,7 @@ struct Agent {
     task: JoinHandle<Result<(), agent::AgentError>>,
 }
 
-/// Starts server and agent; returns when the operators' door is open. The node may still be joining.
+/// Starts server and agent, and returns once the API socket is open. The node may still be joining.
 pub async fn start(config: DevConfig) -> anyhow::Result<Cluster> {
     proto::open_files::raise_limit();
     if let Err(error) = proto::peer::keep_memory_to_itself() {
@@ -86,7 +83,7 @@ fn server_config(config: &DevConfig) -> anyhow::Result<ServerConfig> {
         data_dir: config.server_dir(),
         api_socket: config.api_socket(),
         agents_socket: config.agents_socket(),
-        // Beside the server's data, not in it: a copy of the data alone tells no secret.
+        // Outside the data directory, so that a copy of the data alone reveals no secrets.
         seal_key: config.dir.join("keys").join("seal.key"),
         bootstrap: true,
         join: None,
@@ -109,8 +106,7 @@ fn agent_config(config: &DevConfig) -> agent::Config {
     }
 }
 
-/// Who runs a dev cluster runs Docker, and is root by that: the paths of its host are its own, and manifests that are
-/// worked on mount them.
+/// A dev cluster always allows host path mounts: its user is root anyway, and development manifests rely on them.
 fn allowed(config: &DevConfig) -> BTreeSet<Permission> {
     config.allow.iter().copied().chain([Permission::HostPaths]).collect()
 }
@@ -136,7 +132,7 @@ impl Agent {
 
     async fn stop(self) {
         self.stop.cancel();
-        // It ends by itself; a panic in it has been told by `lost`.
+        // A panic of the agent has already been reported by `lost`.
         let _ = self.task.await;
     }
 }
@@ -144,13 +140,11 @@ impl Agent {
 // === impl Cluster ===
 
 impl Cluster {
-    /// Where the operators' door is.
     pub fn api_socket(&self) -> PathBuf {
         self.config.api_socket()
     }
 
-    /// Stops all containers with their grace, dependants first, then ends agent and server. Data and what is wanted stay: the
-    /// next start runs them again.
+    /// Gracefully stops all containers, dependents first, then agent and server. The next start runs them again.
     pub async fn stop_with_tasks(self) -> anyhow::Result<()> {
         self.agent.halt.cancel();
         let stopped = self.agent.task.await;
@@ -178,8 +172,7 @@ impl Cluster {
     }
 }
 
-/// Removes what a stopped cluster left outside its directory: containers, Docker's network, mounts, and these volumes. Absent
-/// ones are no error.
+/// Removes a stopped cluster's containers, Docker network and mounts, and the given volumes. Idempotent.
 pub async fn remove_traces(config: &DevConfig, volumes: &[String]) -> anyhow::Result<()> {
     agent::teardown(&agent_config(config)).await?;
     let engine = DockerRuntime::new(&config.docker);

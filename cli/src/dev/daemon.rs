@@ -1,6 +1,6 @@
-//! The dev cluster as a process of its own: started in a session of its own, waited for, stopped by its id.
+//! Runs the dev cluster as a background process: starts it, waits for it, and stops it.
 //!
-//! Never kills by name, and no process whose lock it has not seen. Called by `command/dev`.
+//! Signals only the pid recorded in a pid file that is still locked. Called by `command/dev`.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -16,9 +16,8 @@ use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::process::{file_id, log_tail};
 
-/// A cluster is up within this, or something is wrong.
 pub const READY_DEADLINE: Duration = Duration::from_secs(30);
-/// A stopped process is gone within this.
+/// How long to wait for the process to exit after SIGTERM.
 const GONE_DEADLINE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
 
@@ -29,7 +28,7 @@ pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
     let open = |truncate: bool| {
         OpenOptions::new().create(true).write(true).truncate(truncate).append(!truncate).mode(0o600).open(home.log())
     };
-    // Begun anew: what an earlier run said is not about this one. Then appended to, by both streams.
+    // Truncate the previous run's log, then reopen it in append mode for stdout and stderr.
     open(true).map_err(|e| trouble("the log cannot be written", &e))?;
     let log = open(false).map_err(|e| trouble("the log cannot be written", &e))?;
     let log_too = log.try_clone().map_err(|e| trouble("the log cannot be written", &e))?;
@@ -39,7 +38,7 @@ pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
         command.args(["--range", range]);
     }
     let allow: Vec<&str> = config.allow.iter().map(|permission| permission.word()).collect();
-    // What the environment allows is in it already.
+    // `config.allow` already includes the value of this variable.
     command.env_remove("WHERRY_ALLOW");
     if !allow.is_empty() {
         command.args(["--allow", &allow.join(",")]);
@@ -47,34 +46,33 @@ pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
     for (key, value) in &config.labels {
         command.args(["--label", &format!("{key}={value}")]);
     }
-    // A multi-call binary is told its role by its name.
+    // The multi-call binary picks its program by argv[0].
     std::os::unix::process::CommandExt::arg0(&mut command, "ctl");
     command.stdin(Stdio::null()).stdout(log).stderr(log_too).current_dir("/");
     command.spawn().map_err(|e| trouble("the process in the background cannot be started", &e))
 }
 
-/// In that process: away from the terminal, so that Ctrl-C there does not reach it.
+/// Detaches the background process from the terminal, so that Ctrl-C does not reach it.
 pub fn leave_terminal() -> Result<(), Failure> {
     match rustix::process::setsid() {
-        // Already a leader of its own: nothing to leave.
+        // EPERM: this process already leads its own process group.
         Ok(_) | Err(rustix::io::Errno::PERM) => Ok(()),
         Err(e) => Err(Failure::refused(format!("cannot leave the terminal: {e}"))),
     }
 }
 
-/// Which program a process that runs a cluster was started from.
+/// Whether a running dev cluster uses the same executable as this ctl.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Build {
-    /// The file that this program was started from.
     Ours,
-    /// Another one, which may have been replaced since.
+    /// A different executable, such as the one from before a rebuild.
     Another {
-        /// It runs in the background: its containers outlive it.
+        /// The cluster runs as a daemon, so its containers survive its exit.
         background: bool,
     },
 }
 
-/// The build that a process runs; `None` when it has just ended. A build that replaced another is another file.
+/// Compares the executable of `process` with ours by file identity, not by path. `None` if it has exited.
 pub fn build_of(process: i32) -> Option<Build> {
     let its = file_id(format!("/proc/{process}/exe"))?;
     if Some(its) == file_id("/proc/self/exe") {
@@ -84,7 +82,7 @@ pub fn build_of(process: i32) -> Option<Build> {
     Some(Build::Another { background: line.split(|byte| *byte == 0).any(|word| word == b"--foreground-daemon") })
 }
 
-/// Waits until the node of the cluster is ready; `child` is the process that starts it, when it is ours.
+/// Waits until the cluster's node is ready. `child`: the daemon, if we spawned it, to detect an early exit.
 pub async fn ready(home: &Home, config: &DevConfig, mut child: Option<&mut Child>) -> Result<Client, Failure> {
     let end = Instant::now() + READY_DEADLINE;
     let mut last = "its socket is not there".to_owned();
@@ -106,8 +104,7 @@ pub async fn ready(home: &Home, config: &DevConfig, mut child: Option<&mut Child
         .hint(format!("see {}", home.log().display())))
 }
 
-/// As `ready`, for one that runs in another process; `None` once nobody holds it: a process that was just killed keeps
-/// its lock for a moment longer.
+/// Like `ready`, for a cluster in another process. `None` if its lock is released: the process was just exiting.
 pub async fn ready_unless_gone(home: &Home, config: &DevConfig) -> Result<Option<Client>, Failure> {
     let gone = async {
         while home.holder().is_some() {

@@ -1,6 +1,6 @@
-//! The directory of a dev cluster: made for its owner alone, locked while the cluster runs, removed with all in it.
+//! A dev cluster's directory: private to its owner, and locked while the cluster runs.
 //!
-//! The lock file holds the process id of its holder: only while it is locked is that id believed.
+//! The lock file contains the holder's pid, which is trusted only while the file is locked.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, Write};
@@ -18,7 +18,7 @@ pub struct Home {
     pub dir: PathBuf,
 }
 
-/// The right to run the cluster, held while this lives.
+/// The exclusive lock on the directory, released on drop.
 #[derive(Debug)]
 pub struct Lock {
     _file: File,
@@ -32,7 +32,7 @@ impl Home {
         Home { dir }
     }
 
-    /// What the process in the background says.
+    /// The background process's log file.
     pub fn log(&self) -> PathBuf {
         self.dir.join("log")
     }
@@ -41,7 +41,7 @@ impl Home {
         self.dir.join("pid")
     }
 
-    /// Makes the directory, for its owner alone.
+    /// Creates the directory and its subdirectories with mode 0700.
     pub fn make(&self) -> Result<(), Failure> {
         let make = |dir: &Path| std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
         for dir in [&self.dir, &self.dir.join("server"), &self.dir.join("agent")] {
@@ -80,13 +80,13 @@ impl Home {
         text.trim().parse().ok()
     }
 
-    /// Remembers the engine for later runs of ctl.
+    /// Saves the Docker endpoint for later runs of ctl.
     pub fn remember_docker(&self, endpoint: &str) -> Result<(), Failure> {
         let path = self.dir.join("docker");
         std::fs::write(&path, endpoint).map_err(|e| self.trouble(&path, &e))
     }
 
-    /// The engine it runs on.
+    /// The saved Docker endpoint.
     pub fn docker(&self) -> Option<String> {
         std::fs::read_to_string(self.dir.join("docker")).ok()
     }
@@ -109,7 +109,7 @@ impl Home {
     }
 }
 
-/// Mount points at or below a directory, the innermost first. Spaces and the like are written in octal there.
+/// Mount points at or below `dir`, innermost first. Decodes mountinfo's octal escapes.
 fn mounts_below(mountinfo: &str, dir: &Path) -> Vec<PathBuf> {
     let points =
         mountinfo.lines().filter_map(|line| line.split(' ').nth(4)).map(|field| PathBuf::from(unescape(field)));

@@ -1,6 +1,6 @@
-//! A one-node cluster on this machine: its directory and lock, its checks, its life in this process or beside it.
+//! The dev cluster: one node on this machine, run in this process or in the background.
 //!
-//! Only `cluster`, `turn` and `build` name the server and the agent. Called by `command/dev`.
+//! Only `cluster`, `turn` and `build` import the server and agent crates. Called by `command/dev`.
 
 pub mod build;
 pub mod checks;

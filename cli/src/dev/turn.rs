@@ -1,8 +1,8 @@
-//! New clusters choose their ranges one after the other: a range is seen to be in use only once the node's network
-//! routes it, so the turn lasts from the choice until then.
+//! A lock that keeps two new dev clusters from choosing the same address range. A range shows as used only once it has
+//! a route, so the lock is held from the choice until then.
 //!
-//! The turn is a socket in the kernel's abstract namespace: as wide as the routes are, gone with its process, no file.
-//! Never blocks a start for good. Called by `cluster`.
+//! The lock is an abstract unix socket: scoped to the network namespace like the routes, and freed on exit. All waits
+//! time out. Called by `cluster`.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
@@ -16,12 +16,12 @@ use crate::client::Client;
 
 const NAME: &str = "wherry-dev-ranges";
 const POLL: Duration = Duration::from_millis(50);
-/// Longest wait for others; then the choice is made beside them.
+/// Longest wait for the lock; after that the range is chosen without it.
 const WAIT: Duration = Duration::from_secs(15);
-/// Longest wait for the own network: an engine that hangs must not hold up other clusters.
+/// Longest time the lock is held, so that a hung Docker does not block other clusters.
 const HOLD: Duration = Duration::from_secs(10);
 
-/// The turn, held until it is dropped.
+/// The lock guard.
 #[derive(Debug)]
 pub struct Turn {
     _socket: Option<UnixListener>,
@@ -30,7 +30,7 @@ pub struct Turn {
 // === impl Turn ===
 
 impl Turn {
-    /// Waits until nobody else has it.
+    /// Acquires the lock, or gives up after `WAIT`.
     pub async fn take() -> Turn {
         Turn::named(NAME).await
     }
@@ -47,10 +47,10 @@ impl Turn {
         timeout(WAIT, taken).await.unwrap_or(Turn { _socket: None })
     }
 
-    /// Gives it back when the range of the cluster behind that socket is routed.
+    /// Releases the lock once the range of the cluster at `api_socket` has a route.
     pub fn pass_when_routed(self, api_socket: PathBuf) {
         tokio::spawn(async move {
-            // Without an answer the turn passes on.
+            // Release the lock on timeout too.
             let _ = timeout(HOLD, routed(api_socket)).await;
             drop(self);
         });

@@ -1,4 +1,4 @@
-//! What a host's server and agent are started with: their directories and their words. Pure.
+//! Directories and command lines for a host's server and agent. Pure.
 
 use std::ffi::OsString;
 use std::net::IpAddr;
@@ -7,30 +7,29 @@ use std::path::{Path, PathBuf};
 /// The two programs of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// A server of the control plane.
     Server,
     Agent,
 }
 
-/// Where this host keeps what.
+/// The paths that the server and the agent use on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     pub server: PathBuf,
     pub agent: PathBuf,
-    /// Sockets and process ids.
+    /// Directory for sockets and pid files.
     pub run: PathBuf,
-    /// The sealing key, apart from the data.
+    /// The file with the key that encrypts secrets, outside the data directory.
     pub key: PathBuf,
-    /// What the programs write when nobody else keeps it.
+    /// Directory for log files when running without systemd.
     pub log: PathBuf,
 }
 
-/// What the agent is told beyond where its server is.
+/// Agent options other than the server address.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgentWords {
-    /// The Docker Engine; `None`: its usual socket.
+    /// The Docker endpoint; `None` for the default socket.
     pub docker: Option<String>,
-    /// What containers may ask for.
+    /// Extra privileges that containers may request (`--allow`).
     pub allow: Vec<String>,
     /// Labels, `KEY=VALUE`.
     pub labels: Vec<String>,
@@ -41,14 +40,14 @@ pub struct AgentWords {
 pub enum Leads {
     /// On this host.
     Here,
-    /// On others, `HOST:PORT`.
+    /// On other hosts, as `HOST:PORT`.
     To(Vec<String>),
 }
 
 // === impl Role ===
 
 impl Role {
-    /// The name by which the one program for all is that one.
+    /// The argv[0] that selects this program in the multi-call binary.
     pub fn program(self) -> &'static str {
         match self {
             Role::Server => "orchestrator",
@@ -60,7 +59,7 @@ impl Role {
 // === impl Layout ===
 
 impl Layout {
-    /// Where packages have it.
+    /// The standard system paths, as the systemd units use them.
     pub fn of_system() -> Layout {
         Layout {
             server: "/var/lib/wherry/server".into(),
@@ -71,7 +70,7 @@ impl Layout {
         }
     }
 
-    /// All of it below one directory, an absolute path.
+    /// Puts everything under `dir`, which must be absolute.
     pub fn below(dir: &Path) -> Layout {
         Layout {
             server: dir.join("server"),
@@ -86,17 +85,15 @@ impl Layout {
         self.run.join("api.sock")
     }
 
-    /// The file with a program's process id.
     pub fn pid_file(&self, role: Role) -> PathBuf {
         self.run.join(format!("{}.pid", role.program()))
     }
 
-    /// What a program has written.
     pub fn log_file(&self, role: Role) -> PathBuf {
         self.log.join(format!("{}.log", role.program()))
     }
 
-    /// The data directory that a program names on its command line, and nobody else does.
+    /// The program's data directory, which also identifies its process by its command line.
     pub fn data_dir(&self, role: Role) -> &Path {
         match role {
             Role::Server => &self.server,
@@ -104,7 +101,7 @@ impl Layout {
         }
     }
 
-    /// The first server's words.
+    /// Arguments for the server that bootstraps a cluster.
     pub fn server_words(&self, listen: Option<IpAddr>) -> Vec<OsString> {
         let mut words: Vec<OsString> = vec!["--bootstrap".into(), "--data-dir".into(), self.server.clone().into()];
         words.extend(["--run-dir".into(), self.run.clone().into(), "--seal-key".into(), self.key.clone().into()]);
@@ -114,7 +111,7 @@ impl Layout {
         words
     }
 
-    /// The agent's words. A token is not among them: every process of a host can read those.
+    /// Arguments for the agent. The join token is left out, because any process can read a command line.
     pub fn agent_words(&self, leads: &Leads, told: &AgentWords) -> Vec<OsString> {
         let mut words: Vec<OsString> = vec!["--data-dir".into(), self.agent.clone().into()];
         match leads {
@@ -132,7 +129,7 @@ impl Layout {
     }
 }
 
-/// The line that the next host pastes. The token is in its environment, where `ps` does not show it.
+/// The join command to paste on the next host. Passes the token in the environment, where `ps` does not show it.
 pub fn next_line(program: &str, address: &str, token: &str, dir: Option<&str>) -> String {
     let dir = dir.map(|dir| format!(" --dir {dir}")).unwrap_or_default();
     format!("WHERRY_TOKEN={token} {program} cluster join {address}{dir}")

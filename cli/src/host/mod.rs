@@ -1,8 +1,7 @@
-//! A server or an agent of this very host, begun by ctl: by the host's service manager, or as plain processes where there
-//! is none.
+//! Starts a server or agent on this host, through systemd or else as plain processes.
 //!
-//! `layout` and `units` say what is to be where (pure), `processes` does it. Knows the programs by their command lines
-//! only. Called by `command/cluster`.
+//! `layout` and `units` compute paths, arguments and files (pure); `processes` acts. Uses the programs only through
+//! their command lines. Called by `command/cluster`.
 
 pub mod layout;
 pub mod processes;

@@ -1,6 +1,6 @@
-//! Starts what `layout` and `units` say: by the service manager, or as processes that outlive ctl.
+//! Starts the server and the agent, through systemd or as processes that outlive ctl.
 //!
-//! Never ends a process unless its command line names the data directory of this very host's program.
+//! Signals a process only if its command line contains the expected data directory.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -18,15 +18,15 @@ use super::units::UnitFile;
 use crate::exit::{Exit, Failure};
 use crate::process::{file_id, log_tail};
 
-/// A program that was asked to stop is gone within this.
+/// How long to wait for a process to exit after SIGTERM.
 const GONE_DEADLINE: Duration = Duration::from_secs(40);
 const POLL: Duration = Duration::from_millis(50);
 
-/// What became of a program that was to run.
+/// The result of `begin`.
 #[derive(Debug)]
 pub enum StartedProgram {
     Started(Child),
-    /// This build of it runs already.
+    /// The same executable was already running.
     Runs,
 }
 
@@ -34,7 +34,7 @@ fn trouble(what: &str, path: &Path, e: &io::Error) -> Failure {
     Failure::refused(format!("cannot {what} {}: {e}", path.display()))
 }
 
-/// The one program for all, whose part ctl is; or the one beside this ctl.
+/// Finds the multi-call binary `wherry`: this executable, or the one in the same directory.
 pub fn program() -> Result<PathBuf, Failure> {
     let own =
         std::env::current_exe().map_err(|e| Failure::refused(format!("ctl cannot find its own program file: {e}")))?;
@@ -49,7 +49,7 @@ pub fn program() -> Result<PathBuf, Failure> {
         .hint("take it from the tarball of a release, or from `make dist`"))
 }
 
-/// Makes a host's directories, for root alone.
+/// Creates the host's directories with mode 0700.
 pub fn make_dirs(layout: &Layout) -> Result<(), Failure> {
     let key_dir = layout.key.parent().unwrap_or(Path::new("/"));
     for dir in [&layout.server, &layout.agent, &layout.run, &layout.log, &key_dir.to_owned()] {
@@ -58,7 +58,7 @@ pub fn make_dirs(layout: &Layout) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The process that runs a program of this host, if one does.
+/// The pid from the role's pid file, if that process still runs with the role's data directory.
 pub fn running(layout: &Layout, role: Role) -> Option<i32> {
     let text = std::fs::read_to_string(layout.pid_file(role)).ok()?;
     let process: i32 = text.trim().parse().ok()?;
@@ -67,7 +67,7 @@ pub fn running(layout: &Layout, role: Role) -> Option<i32> {
     line.split(|byte| *byte == 0).any(|word| word == named).then_some(process)
 }
 
-/// Starts a program unless this build of it runs; another build is asked to stop first. Its containers run on.
+/// Starts a program unless the same executable already runs. Stops a different one first; containers keep running.
 pub async fn begin(
     layout: &Layout,
     role: Role,
@@ -85,7 +85,7 @@ pub async fn begin(
     let log = log.map_err(|e| trouble("write", &path, &e))?;
     let log_too = log.try_clone().map_err(|e| trouble("write", &path, &e))?;
     let mut command = Command::new(program);
-    // Told its role by its name; in a process group of its own, so that Ctrl-C here does not reach it.
+    // argv[0] selects the program. A separate process group keeps Ctrl-C from reaching it.
     command.arg0(role.program()).args(words).process_group(0);
     command.stdin(Stdio::null()).stdout(log).stderr(log_too).current_dir("/");
     if role == Role::Server {
@@ -97,7 +97,7 @@ pub async fn begin(
     Ok(StartedProgram::Started(child))
 }
 
-/// Was it started from this file? One that took its place since is another.
+/// Whether `process` runs this very file, and not an earlier file at the same path.
 fn is_from(process: i32, program: &Path) -> bool {
     let its = file_id(format!("/proc/{process}/exe"));
     its.is_some() && its == file_id(program)
@@ -105,7 +105,7 @@ fn is_from(process: i32, program: &Path) -> bool {
 
 async fn stop(layout: &Layout, role: Role, process: i32) -> Result<(), Failure> {
     if let Some(pid) = Pid::from_raw(process) {
-        // One that ended meanwhile is as good.
+        // The process may have exited already.
         let _ = kill_process(pid, Signal::TERM);
     }
     let end = Instant::now() + GONE_DEADLINE;
@@ -119,7 +119,7 @@ async fn stop(layout: &Layout, role: Role, process: i32) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Waits until something holds, as long as the program that is to bring it about runs.
+/// Polls until `holds` succeeds. Fails on timeout, or if the started program exits.
 pub async fn until(
     layout: &Layout,
     role: Role,
@@ -150,7 +150,7 @@ pub async fn until(
 
 // === The service manager ===
 
-/// Installs the units from the directory of the program, where they are not there yet.
+/// Installs the systemd units with the `install` script next to the executable.
 pub fn install(program: &Path) -> Result<(), Failure> {
     let installer = program.with_file_name("install");
     if !installer.is_file() {
@@ -160,7 +160,7 @@ pub fn install(program: &Path) -> Result<(), Failure> {
     run(Command::new(&installer))
 }
 
-/// Writes what the units read. A file that says otherwise is somebody's: it is not written over.
+/// Writes the units' configuration files. Refuses to overwrite different content, unless `replaced` is set.
 pub fn write(files: &[UnitFile]) -> Result<(), Failure> {
     for file in files {
         let path = Path::new(file.path);
@@ -181,7 +181,7 @@ pub fn write(files: &[UnitFile]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has the service manager run the units from now on and at every boot.
+/// Enables and starts the systemd units.
 pub fn enable(units: &[&str]) -> Result<(), Failure> {
     let systemctl = |words: &[&str]| {
         let mut command = Command::new("systemctl");
@@ -190,13 +190,13 @@ pub fn enable(units: &[&str]) -> Result<(), Failure> {
     };
     run(systemctl(&["daemon-reload"]))?;
     run(systemctl(&["enable"]))?;
-    // Also the next version of one that runs.
+    // `restart` instead of `start`, so that a running unit picks up a new version.
     run(systemctl(&["restart"]))
 }
 
 fn run(mut command: Command) -> Result<(), Failure> {
     let name = command.get_program().to_string_lossy().into_owned();
-    // What it says is not a result of ours.
+    // Capture the output, to keep it out of ctl's stdout.
     let output = command.stdin(Stdio::null()).env_remove("WHERRY_TOKEN").output();
     let output = output.map_err(|e| Failure::refused(format!("{name} cannot be started: {e}")))?;
     if output.status.success() {

@@ -1,28 +1,28 @@
-//! What the packaged units are told, as files: the address a server listens on, where an agent's servers are. Pure.
+//! Generates the environment files and drop-ins that configure the packaged systemd units. Pure.
 
 use std::net::IpAddr;
 
 use super::layout::{AgentWords, Leads, Role};
 
-/// Where it is known whether a host has the service manager that the units are for.
+/// This directory exists if the host runs systemd.
 pub const MANAGER: &str = "/run/systemd/system";
-/// Where the units are once they are installed.
+/// This file exists once the units are installed.
 pub const SERVER_UNIT: &str = "/etc/systemd/system/wherry-server.service";
 const SERVER_ENV: &str = "/etc/wherry/server.env";
 const AGENT_ENV: &str = "/etc/wherry/agent.env";
 const TOKEN: &str = "/etc/wherry/token";
 const JOIN: &str = "/etc/systemd/system/wherry-agent.service.d/join.conf";
 
-/// A file that is to be there, for root's eyes only.
+/// A configuration file to write, readable by root only.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnitFile {
     pub path: &'static str,
     pub content: String,
-    /// A fresh one takes its place without a question.
+    /// An existing file with other content may be overwritten.
     pub replaced: bool,
 }
 
-/// The units of a role, as the service manager calls them.
+/// The systemd unit names for `roles`.
 pub fn units(roles: &[Role]) -> Vec<&'static str> {
     let unit = |role: &Role| match role {
         Role::Server => "wherry-server",
@@ -31,7 +31,7 @@ pub fn units(roles: &[Role]) -> Vec<&'static str> {
     roles.iter().map(unit).collect()
 }
 
-/// What the units of a host read. `token`: for an agent whose servers are elsewhere.
+/// The configuration files for this host's units. `token`: the join token, if the servers are remote.
 pub fn files(listen: Option<IpAddr>, leads: &Leads, told: &AgentWords, token: Option<&str>) -> Vec<UnitFile> {
     let mut files = Vec::new();
     if let Some(listen) = listen {
@@ -50,7 +50,7 @@ pub fn files(listen: Option<IpAddr>, leads: &Leads, told: &AgentWords, token: Op
         Leads::Here => Some(format!("--server-socket /run/wherry/agents.sock{labels}")),
     };
     if let Some(line) = line {
-        // The first, empty one takes the unit's own away.
+        // The empty `ExecStart=` clears the one from the packaged unit.
         let content = format!("[Service]\nExecStart=\nExecStart=/usr/local/bin/wherry agent {line}\n");
         files.push(UnitFile { path: JOIN, content, replaced: false });
     }

@@ -1,7 +1,7 @@
-//! The order in which a manifest is put together: files read, the project named, variables put in, what is included and extended
-//! resolved, files merged, profiles applied. What comes out is one tree in which every value knows the file it stands in.
+//! Combines a manifest's files into one tree, in which each value keeps its source position.
 //!
-//! Never knows what a key of a service means but those that put manifests together. Called by `load` and `check`.
+//! In order: read the files, find the project name, interpolate, resolve `include` and `extends`, merge, apply
+//! profiles. Interprets no other service keys. Called by `load` and `check`.
 
 mod extends;
 mod include;
@@ -25,29 +25,27 @@ use super::{Input, LoadOptions, ReadError, dotenv, encoding, files, project, typ
 
 /// Files that one manifest may be made of.
 const FILES_MAX: usize = 100;
-/// Bytes that all of them may have together.
+/// Total size limit for all files of a manifest.
 const FILES_MAX_BYTES: usize = 4 * MANIFEST_MAX_BYTES;
 /// How deep files may include files.
 const INCLUDE_MAX_DEPTH: usize = 16;
 /// How many services may extend each other in a row.
 const EXTENDS_MAX_DEPTH: usize = 16;
-/// Values that `extends` may copy: far above any real manifest, far below a bomb.
+/// Limit on YAML nodes copied by `extends`, against exponential expansion. Far above any real manifest.
 const EXTENDS_MAX_NODES: usize = 200_000;
 /// Bytes of text that `extends` may copy.
 const EXTENDS_MAX_BYTES: usize = 8 << 20;
 
-/// A manifest in one piece.
+/// A manifest after all its files are merged.
 pub struct Assembled {
     pub root: Node,
-    /// The project's name, when it has one.
     pub name: Option<ProjectName>,
-    /// Whether it was written somewhere, instead of taken from the directory.
+    /// Whether the project name was given explicitly instead of derived from the directory.
     pub is_named: bool,
-    /// All profiles of its services.
     pub profiles: BTreeSet<String>,
 }
 
-/// Puts a manifest together. `None`: it cannot be read at all, and the context knows why.
+/// Reads and merges a manifest. `None` if it is unreadable; the errors are in `cx`.
 pub fn assemble(options: &LoadOptions, cx: &mut Context<'_>) -> Option<Assembled> {
     let mut assembly = Assembly::new(options, cx);
     let (paths, roots) = assembly.main_files(options)?;
@@ -74,7 +72,7 @@ pub fn assemble(options: &LoadOptions, cx: &mut Context<'_>) -> Option<Assembled
     Some(Assembled { root, name, is_named, profiles })
 }
 
-/// Only the project's name, also of a manifest that would be refused.
+/// Determines only the project name, even of an invalid manifest.
 pub fn name(options: &LoadOptions, cx: &mut Context<'_>) -> Option<ProjectName> {
     let mut assembly = Assembly::new(options, cx);
     let (_, roots) = assembly.main_files(options)?;
@@ -88,15 +86,15 @@ struct Assembly<'c, 's> {
     working_dir: PathBuf,
     read_bytes: usize,
     substituted_bytes: usize,
-    /// Files that have dollar signs, by their number.
+    /// Source text of the files that contain a `$`, by file index, to locate interpolation errors.
     texts: BTreeMap<u16, Source>,
-    /// Variables that were asked for and are not set: each is told once.
+    /// Unset variables already warned about.
     unset: BTreeSet<String>,
-    /// What `extends` copied.
+    /// The total size copied by `extends` so far.
     copied: Weight,
-    /// Circles of `extends` that were told, each by its first member.
+    /// `extends` cycles already reported, by the position of their first member.
     circled: BTreeSet<Mark>,
-    /// Files of `extends` by path and by the variables they see. `None`: it cannot be read, which was said.
+    /// Cache of files loaded for `extends`, by path and environment. `None`: unreadable, already reported.
     extended: BTreeMap<(PathBuf, usize), Option<Rc<Node>>>,
 }
 
@@ -115,7 +113,7 @@ impl<'c, 's> Assembly<'c, 's> {
         }
     }
 
-    /// The files of the command line. All their paths are relative to the directory of the first.
+    /// Reads the top-level manifest files. Paths in all of them are relative to the first file's directory.
     fn main_files(&mut self, options: &LoadOptions) -> Option<(Vec<PathBuf>, Vec<Node>)> {
         let (dir, dotenv) = match options.inputs.first()? {
             Input::Text { .. } => (options.working_dir.clone(), PathBuf::from(".env")),
@@ -148,8 +146,8 @@ impl<'c, 's> Assembly<'c, 's> {
         whole.then_some((paths, roots))
     }
 
-    /// The environment's variables over those of the files that are named for it; without any over `.env` where the user is, and over
-    /// the one beside the manifest.
+    /// The variables for interpolation. By precedence: the process environment, then the `--env-file` files or, without
+    /// any, `.env` in the working directory and then `.env` next to the manifest.
     fn variables(&mut self, options: &LoadOptions, dir: &Path, dotenv: &Path) -> Option<Environment> {
         let outer = Arc::new(options.env.clone());
         let named = files::env_files(&options.env);
@@ -180,7 +178,7 @@ impl<'c, 's> Assembly<'c, 's> {
         Some(over(&outer, found))
     }
 
-    /// Reads a file of the manifest. `by`: where another file names it; what is wrong with the file as a whole is said there.
+    /// Reads and parses a manifest file. `by`: the reference to it in another file, where read errors are reported.
     fn open(&mut self, origin: Origin, path: &Path, by: Option<Mark>) -> Option<Node> {
         let name = origin.name.clone();
         if self.cx.files() >= FILES_MAX {
@@ -215,7 +213,7 @@ impl<'c, 's> Assembly<'c, 's> {
         }
     }
 
-    /// A document that is a map.
+    /// Parses a file, whose top level must be a map, and reports any error.
     fn parsed(&mut self, bytes: &[u8], file: u16) -> Option<Node> {
         let root = self.read(bytes, file);
         root.map_err(|fault| self.cx.fault(Fault { at: Mark { file, ..fault.at }, ..fault })).ok()
@@ -240,7 +238,7 @@ impl<'c, 's> Assembly<'c, 's> {
         }
     }
 
-    /// Puts in variables, what is included and what is extended. `before`: the files that this one will be merged over.
+    /// Interpolates variables and resolves `include` and `extends`. `before`: the earlier files, merged.
     fn resolve(&mut self, root: &mut Node, before: Option<&Node>, including: &mut Vec<PathBuf>) {
         let env = self.cx.env(root.at);
         self.substitute(&env, |substitution, findings| substitution.document(root, findings));
@@ -248,7 +246,7 @@ impl<'c, 's> Assembly<'c, 's> {
         self.extend(root, before);
     }
 
-    /// Runs a substitution and says what it found.
+    /// Runs an interpolation pass and reports its errors and warnings.
     fn substitute(&mut self, env: &Environment, run: impl FnOnce(Substitution<'_>, &mut Findings)) {
         if !self.cx.interpolates {
             return;
@@ -269,13 +267,13 @@ impl<'c, 's> Assembly<'c, 's> {
         }
     }
 
-    /// `outer` over the variables of a `.env` file, which need not be there.
+    /// Adds the variables of an optional `.env` file to `outer`, which takes precedence.
     fn with_dotenv(&mut self, name: &str, path: &Path, outer: &Environment) -> Environment {
         let found = self.dotenv(name, path, None, outer, &BTreeMap::new());
         over(outer, found)
     }
 
-    /// The variables of a file. `by`: where it is named; without, it need not be there. `earlier`: those of files before it.
+    /// Reads an env file. `by`: the reference to it; `None` makes the file optional. `earlier`: variables read so far.
     fn dotenv(
         &mut self,
         name: &str,
@@ -297,13 +295,13 @@ impl<'c, 's> Assembly<'c, 's> {
         BTreeMap::new()
     }
 
-    /// A file as the user would name it: relative to where they are.
+    /// The path for messages: relative to the working directory if possible.
     fn shown(&self, path: &Path) -> Arc<str> {
         path.strip_prefix(&self.working_dir).unwrap_or(path).to_string_lossy().into()
     }
 }
 
-/// Variables over others of the same name.
+/// Merges two sets of variables; `outer` wins.
 fn over(outer: &Environment, mut below: BTreeMap<String, String>) -> Environment {
     if below.is_empty() {
         return outer.clone();
@@ -321,7 +319,7 @@ fn unread_hint(error: &ReadError) -> &'static str {
     }
 }
 
-/// What a remote source is called, if the path of a file names one.
+/// If `path` is remote (OCI, git or a URL), describes its kind for an error message.
 fn remote(path: &str) -> Option<&'static str> {
     if path.starts_with("oci:") {
         return Some("an OCI artifact");
@@ -334,7 +332,7 @@ fn remote(path: &str) -> Option<&'static str> {
     path.contains("://").then_some("a remote file")
 }
 
-/// The keys of `services` in a document.
+/// The document's `services` map.
 fn services(root: &Node) -> Option<&Node> {
     root.get("services").map(|entry| &entry.value).filter(|node| matches!(node.value, Value::Map(_)))
 }

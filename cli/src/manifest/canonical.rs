@@ -1,7 +1,6 @@
-//! A manifest in canonical Compose form: one file, variables put in, lists as the maps they stand for, paths absolute.
+//! Renders a manifest in canonical Compose form: one file, interpolated, long syntax, absolute paths.
 //!
-//! Never judges a key: what `lower` would refuse is written as it was. Read again it means the same, here and to Compose. Called by
-//! `ctl config`.
+//! Does not validate keys. The output means the same as the input, to us and to Compose. Called by `ctl config`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,24 +18,22 @@ use super::tree::{Entry, Mark, Node, Scalar, ScalarKind, Value};
 use super::words::split_command;
 use super::{LoadOptions, Notice, Problem, Sources};
 
-/// A manifest as it was understood.
+/// The resolved manifest that `ctl config` prints.
 #[derive(Debug, Clone)]
 pub struct Config {
     pub document: Document,
-    /// The project, if it has a name.
     pub name: Option<ProjectName>,
-    /// All profiles of its services.
     pub profiles: BTreeSet<String>,
-    /// The variables that were put in.
+    /// The variables used for interpolation.
     pub environment: BTreeMap<String, String>,
-    /// What is worth knowing of how it was put together.
+    /// Warnings from reading and merging the files.
     pub notices: Vec<Notice>,
 }
 
-/// A Compose file in the order in which people read it.
+/// A Compose file with its sections in the conventional order.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Document {
-    /// The project, unless its name is that of the directory.
+    /// Omitted if the name was derived from the directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     pub services: Map<String, Json>,
@@ -44,13 +41,13 @@ pub struct Document {
     pub networks: Map<String, Json>,
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub volumes: Map<String, Json>,
-    /// All others: configs, secrets, what begins with `x-`.
+    /// The remaining top-level keys: configs, secrets and `x-` extensions.
     #[serde(flatten)]
     pub others: Map<String, Json>,
 }
 
 impl Document {
-    /// As people write it. Long lines stay whole: they are commands.
+    /// Renders YAML without folding long lines, which are usually commands.
     pub fn to_yaml(&self) -> String {
         let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
         let text = serde_saphyr::to_string_with_options(self, options).expect("its keys are strings");
@@ -58,7 +55,7 @@ impl Document {
     }
 }
 
-/// Reads a manifest without judging its keys. Errors: why it cannot be put together. `interpolates`: variables are put in.
+/// Reads and merges a manifest without validating its keys. `interpolates`: whether to substitute variables.
 pub fn config(options: &LoadOptions, sources: &dyn Sources, interpolates: bool) -> Result<Config, Vec<Problem>> {
     let mut cx = Context::new(sources);
     cx.interpolates = interpolates;
@@ -73,12 +70,12 @@ pub fn config(options: &LoadOptions, sources: &dyn Sources, interpolates: bool) 
     let environment = cx.env(Mark::default()).as_ref().clone();
     let mut document = document(&mut cx, root, files);
     document.name = name.as_ref().filter(|_| is_named).map(ToString::to_string);
-    // What else is wrong with a key is said by those who apply it.
+    // Ignore other errors in keys; `ctl apply` reports them.
     let (_, notices) = cx.finish();
     Ok(Config { document, name, profiles, environment, notices })
 }
 
-/// What files of variables and labels say of a service, with its own over it.
+/// Each service's environment and labels, with `env_file` and `label_file` merged in.
 type Files = BTreeMap<String, [Map<String, Json>; 2]>;
 
 fn files(cx: &mut Context<'_>, root: &Node) -> Files {
@@ -110,7 +107,7 @@ fn document(cx: &mut Context<'_>, root: Node, mut files: Files) -> Document {
                     document.services.insert(key, service);
                 }
             }
-            // Nothing reads it, and no variables are put into it.
+            // `x-` extensions are copied verbatim, without interpolation.
             (extension, value) if extension.starts_with("x-") => {
                 let json = verbatim(&Node::new(Mark::default(), value));
                 document.others.insert(key, json);
@@ -128,7 +125,7 @@ fn document(cx: &mut Context<'_>, root: Node, mut files: Files) -> Document {
     document
 }
 
-/// A service. `files`: its variables and labels, when what stands in files is written out.
+/// Renders a service. `files`: its environment and labels, if `env_file` and `label_file` are being inlined.
 fn service(cx: &mut Context<'_>, node: Node, path: &Path<'_>, files: Option<[Map<String, Json>; 2]>) -> Json {
     let Value::Map(entries) = node.value else { return canonical(cx, node, path) };
     let is_known = files.is_some();
@@ -156,7 +153,7 @@ fn service(cx: &mut Context<'_>, node: Node, path: &Path<'_>, files: Option<[Map
     out.into()
 }
 
-/// Compose reads an address and a range in the short form only, before its second version.
+/// Renders a port. Prefers short syntax for a host address or range, which Compose v1 does not accept in long syntax.
 fn port(port: &PortSpec) -> Json {
     let published = match (port.published, port.among) {
         (0, Some(among)) => format!("{}-{}", among.first, among.last),
@@ -189,7 +186,7 @@ fn port(port: &PortSpec) -> Json {
     long.into()
 }
 
-/// A value in the one form that all others can be written in.
+/// Renders a value in long syntax.
 fn canonical(cx: &mut Context<'_>, node: Node, path: &Path<'_>) -> Json {
     let keys = path.keys();
     let node = match keys.as_slice() {
@@ -216,7 +213,7 @@ fn canonical(cx: &mut Context<'_>, node: Node, path: &Path<'_>) -> Json {
     }
 }
 
-/// An item of a list has the path of its list, whose form it does not have.
+/// Renders a list item. It shares the list's `path`, but must not be expanded like the list.
 fn canonical_item(cx: &mut Context<'_>, item: Node, path: &Path<'_>) -> Json {
     match item.value {
         Value::Scalar(scalar) => scalar_text(cx, item.at, &scalar, &path.keys()),
@@ -233,7 +230,7 @@ fn scalar(cx: &Context<'_>, at: Mark, scalar: &Scalar, keys: &[&str]) -> Json {
     }
 }
 
-/// A number that is written back as it was; any other is text, which means the same to all keys.
+/// Emits a number only if it round-trips unchanged; otherwise a string, which every key accepts too.
 fn number(text: &str) -> Json {
     let number: Option<serde_json::Number> = serde_json::from_str(text).ok();
     number.filter(|n| n.to_string() == text).map_or_else(|| json!(text), Json::Number)
@@ -270,24 +267,24 @@ fn is_path(text: &str) -> bool {
     text.starts_with(['/', '.', '~'])
 }
 
-/// A build context that is no directory of this machine.
+/// Whether a build context is a URL or a git repository.
 fn is_remote(text: &str) -> bool {
     text.contains("://") || text.starts_with("git@") || text.starts_with("github.com/")
 }
 
-/// Without its meaning for substitution.
+/// Escapes `$`, so that the output is not interpolated again.
 fn escaped(text: &str) -> String {
     text.replace('$', "$$")
 }
 
-/// A command line as its words.
+/// Splits a command string into a list of arguments.
 fn words(node: Node) -> Node {
     let Value::Scalar(scalar) = &node.value else { return node };
     let Ok(split) = split_command(&scalar.text) else { return node };
     list(node.at, split.words)
 }
 
-/// What a check written as a string means.
+/// Expands a string `healthcheck.test` to `["CMD-SHELL", ...]`.
 fn shell(node: Node) -> Node {
     match &node.value {
         Value::Scalar(scalar) => list(node.at, vec!["CMD-SHELL".to_owned(), scalar.text.clone()]),
@@ -300,7 +297,7 @@ fn list(at: Mark, texts: Vec<String>) -> Node {
     Node::new(at, Value::List(texts.into_iter().map(item).collect()))
 }
 
-/// A value as it stands.
+/// Converts a YAML node to JSON unchanged.
 fn verbatim(node: &Node) -> Json {
     match &node.value {
         Value::Null => Json::Null,

@@ -1,7 +1,6 @@
-//! A verdict for every key that stands in a manifest: honoured, translated or refused, with its place and what is said about it.
+//! `ctl check`: reports each key of a manifest as honoured, translated or refused, with position and messages.
 //!
-//! Never decides anything itself: it reads the manifest as `load` does, and sorts what was asked for and what was said by the keys it is
-//! about. Called by `ctl check`.
+//! Has no rules of its own: it loads the manifest like `load` and attributes the errors and notices to keys.
 
 mod key_places;
 
@@ -19,17 +18,17 @@ use super::tree::{Mark, Node};
 use super::{LoadOptions, Sources, assemble};
 use key_places::KeyPlaces;
 
-/// Sections whose keys are names.
+/// Top-level sections whose keys are user-chosen names.
 const SECTIONS: [&str; 5] = ["services", "volumes", "networks", "configs", "secrets"];
 
-/// What becomes of a key.
+/// How Wherry treats a manifest key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// It does what Compose says it does.
+    /// The key works as in Compose.
     Honoured,
-    /// It means something else here, or nothing; a notice says what.
+    /// The key works differently or has no effect; a notice explains.
     Translated,
-    /// The manifest cannot be applied because of it.
+    /// The key prevents the manifest from being applied.
     Refused,
 }
 
@@ -43,40 +42,37 @@ impl Verdict {
     }
 }
 
-/// What is said about a key.
+/// An error or notice attached to a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyVerdict {
     pub text: String,
     pub hint: Option<String>,
 }
 
-/// One key, or one thing that is wrong where no key is.
+/// The result for one key, or for an error that belongs to no key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyReport {
-    /// Such as `services.web.image`; empty when something outside of the manifest's keys is wrong, in an env file for instance, and
-    /// when so much is wrong that keys are not told apart.
+    /// Such as `services.web.image`. Empty for errors outside any key (in an env file, say), and if there are too many
+    /// errors to attribute.
     pub path: String,
-    /// Where it stands; line 0 when it is a file as a whole.
+    /// Line 0 means the file as a whole.
     pub at: Position,
     pub verdict: Verdict,
-    /// What is said about it.
     pub said: Vec<KeyVerdict>,
 }
 
 /// All verdicts about a manifest, in the order of its files.
 #[derive(Debug, Clone)]
 pub struct CheckReport {
-    /// The project, if it has a name.
     pub project: Option<ProjectName>,
     pub keys: Vec<KeyReport>,
-    /// What is worth knowing of the manifest as a whole, or of a service.
+    /// Notices that belong to no single key.
     pub remarks: Vec<Notice>,
-    /// What was judged. Nobody reads it again, but to free a hundred thousand values takes as long as to judge them: that is
-    /// for the caller to do, or to leave to the end of the process.
+    /// The parsed manifest. Freeing a huge one takes as long as checking it, so the caller may leave that to exit.
     pub judged: Rest,
 }
 
-/// What is left of a manifest that was judged.
+/// Owns the parsed manifest, only to defer dropping it.
 #[derive(Debug, Clone, Default)]
 pub struct Rest {
     _root: Option<Node>,
@@ -91,12 +87,12 @@ impl Rest {
 }
 
 impl CheckReport {
-    /// How many keys have a verdict.
+    /// The number of keys with this verdict.
     pub fn count(&self, verdict: Verdict) -> usize {
         self.keys.iter().filter(|key| key.verdict == verdict).count()
     }
 
-    /// Whether `ctl apply` would send it.
+    /// Whether `ctl apply` would send the manifest to the server.
     pub fn is_applyable(&self) -> bool {
         self.count(Verdict::Refused) == 0
     }
@@ -124,7 +120,7 @@ pub fn check(options: &LoadOptions, sources: &dyn Sources) -> CheckReport {
     CheckReport { project, keys: bench.rows(), remarks, judged }
 }
 
-/// With more problems than are kept no key's verdict is certain: the problems that are kept, and how many there are besides.
+/// The report once the error limit is exceeded: just the errors, since per-key verdicts would be unreliable.
 fn wrong_all_over(cx: Context<'_>, assembled: Option<Assembled>, lowered: Option<Lowered>) -> CheckReport {
     let (problems, remarks) = cx.finish();
     let keys = problems.into_iter().map(|p| KeyReport {
@@ -137,7 +133,7 @@ fn wrong_all_over(cx: Context<'_>, assembled: Option<Assembled>, lowered: Option
     CheckReport { project, keys: keys.collect(), remarks, judged }
 }
 
-/// What stands at the places that something is said about.
+/// Finds the key paths at the positions of all errors and notices.
 fn key_places(
     files: &Files,
     problems: &[Problem],
@@ -155,15 +151,15 @@ fn key_places(
     key_places
 }
 
-/// A place by which keys are sorted and found: the file's number, line and column.
+/// A sortable source position: file index, line and column.
 type Place = (u16, u32, u32);
 
-/// The files by name and number. One that was read twice is one file here.
+/// Maps file names to indexes and back. A file that was read twice gets one index.
 struct Files {
     names: Vec<Arc<str>>,
-    /// The first number of each name.
+    /// The first index of each file name.
     numbers: HashMap<Arc<str>, u16>,
-    /// The first number of the name of each.
+    /// For each index, the first index with the same file name.
     first: Vec<u16>,
 }
 
@@ -180,7 +176,7 @@ impl Files {
         self.numbers.get(name).copied()
     }
 
-    /// The number of a file; one that is no part of the manifest gets one now.
+    /// The index of a file, assigning a new one to an unknown file such as an env file.
     fn number_or_next(&mut self, name: &str) -> u16 {
         if let Some(number) = self.number(name) {
             return number;
@@ -209,14 +205,14 @@ struct Row {
     said: Vec<KeyVerdict>,
 }
 
-/// Where the judging is done.
+/// Working state for attributing errors and notices to keys.
 struct Bench {
     files: Files,
-    /// Every key that was asked for, by place and path.
+    /// One row per recorded key, sorted by position and path.
     rows: Vec<Row>,
-    /// What is said of anything else, by place and path.
+    /// Messages that match no row, by position and path.
     others: BTreeMap<(Place, String), (Verdict, Vec<KeyVerdict>)>,
-    /// Which rows a path has, by its hash: in several files, perhaps.
+    /// Sorted (path hash, row index) pairs. A path has several rows if it occurs in several files.
     named: Vec<(u64, usize)>,
     hasher: RandomState,
     key_places: KeyPlaces,
@@ -249,7 +245,7 @@ impl Bench {
         }
     }
 
-    /// The keys that something is about which is said at a place: those that stand there or around what does.
+    /// The rows that a message at `place` refers to: the keys there, or those that enclose it.
     fn about(&self, place: Place, text: &str) -> Vec<usize> {
         let mut keys: Vec<&str> =
             self.key_places.near(place).iter().filter_map(|path| self.around(path.as_str())).collect();
@@ -262,12 +258,12 @@ impl Bench {
         found
     }
 
-    /// The key itself or the nearest one above it. A name is no key.
+    /// `path` or its nearest ancestor that has a row. User-chosen names have none.
     fn around<'p>(&self, path: &'p str) -> Option<&'p str> {
         upwards(path).find(|path| self.rows_of(path).next().is_some())
     }
 
-    /// The row of a key that stands at or before a place; a key may stand in several files.
+    /// Of the rows for `key`, which may occur in several files, the one closest to `place`.
     fn nearest(&self, place: Place, key: &str) -> Option<usize> {
         let far = |index: &usize| {
             let at = self.rows[*index].place;
@@ -276,7 +272,7 @@ impl Bench {
         self.rows_of(key).min_by_key(far)
     }
 
-    /// The rows of a path, in the order of their places.
+    /// The rows for `path`, in source order.
     fn rows_of<'b>(&'b self, path: &'b str) -> impl Iterator<Item = usize> + use<'b> {
         let hash = self.hasher.hash_one(path);
         let first = self.named.partition_point(|(other, _)| *other < hash);
@@ -303,7 +299,7 @@ impl Bench {
         }
     }
 
-    /// Gives a notice to its keys, or back.
+    /// Attaches a notice to its keys. Returns it if it matches none.
     fn notice(&mut self, notice: Notice) -> Option<Notice> {
         let Some(number) = self.files.number(&notice.file).filter(|_| notice.line > 0) else { return Some(notice) };
         let keys = self.about((number, notice.line, notice.col), &notice.text);
@@ -335,20 +331,20 @@ impl Bench {
     }
 }
 
-/// Of several keys those that something is about.
+/// Narrows several keys at one position down to those that the message `text` refers to.
 fn only_meant(keys: &mut Vec<&str>, text: &str) {
-    // A value that anchors or `extends` put into several places: it is about the one that is named.
+    // Anchors and `extends` copy a value to several paths; prefer the path that the message names.
     let is_named = |path: &&str| text.contains(&format!("`{path}`")) || text.contains(&format!("`{path}:"));
     if keys.iter().any(is_named) {
         keys.retain(is_named);
     } else {
-        // An item and its first key begin at one place: then it is about the item.
+        // A list item and its first key share a position; prefer the item.
         let all = keys.clone();
         keys.retain(|key| !all.iter().any(|other| key.len() > other.len() && key.starts_with(other)));
     }
 }
 
-/// A path and those above it, down to the name that a section's key is.
+/// `path` and its ancestors, stopping before a top-level section such as `services`.
 fn upwards(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| {
         let above = &path[..path.rfind(['.', '['])?];

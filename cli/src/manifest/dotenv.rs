@@ -1,6 +1,6 @@
-//! `.env` and `env_file` texts as Compose reads them: `KEY=value`, `export KEY=value`, quotes, remarks, substitution; and the raw format.
+//! Parses `.env` and `env_file` contents as Compose does (`export`, quotes, comments, interpolation), or as raw.
 //!
-//! Never opens a file. Called by `load` (`.env`) and by `lower/environment` (`env_file`).
+//! Opens no files. Called by `assemble` and `lower/environment`.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,17 @@ use super::lower::context::Context;
 use super::tree::{Fault, Mark, shorten};
 use super::typography::{plain_quote, without_fences};
 
-/// What a file says, and what is said about it.
+/// A parsed env file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Dotenv {
-    /// Its variables; of two of one name the last.
+    /// If a name is defined twice, the last definition wins.
     pub variables: BTreeMap<String, String>,
-    /// Lines that cannot be read.
     pub faults: Vec<Fault>,
-    /// What is worth knowing, each with its place.
+    /// Warnings with their positions.
     pub remarks: Vec<(Mark, String)>,
 }
 
-/// The variables of a file, what is wrong in it reported under its name.
+/// Parses an env file, and reports its errors under the name `file`.
 pub fn variables(
     cx: &mut Context<'_>,
     file: &str,
@@ -44,8 +43,8 @@ pub fn variables(
     found.variables
 }
 
-/// Reads the format of Compose. A bare `KEY` takes the value `outer` has for it, or is left out. In substitutions `outer` wins over
-/// the file, and the file over `earlier` ones.
+/// Parses Compose's format. A bare `KEY` takes its value from `outer`, or is skipped. Interpolation looks in `outer`,
+/// then in this file, then in `earlier`.
 pub fn parse(text: &str, outer: Variables<'_>, earlier: &BTreeMap<String, String>) -> Dotenv {
     let fences = if text.trim_start().starts_with("```") { without_fences(text).map(Some) } else { Ok(None) };
     let (unfenced, remarks) = match fences {
@@ -53,7 +52,7 @@ pub fn parse(text: &str, outer: Variables<'_>, earlier: &BTreeMap<String, String
         Ok(None) => (text.into(), Vec::new()),
         Ok(Some(meant)) => (meant.text, meant.remarks),
     };
-    // Line ends of old Macs, when there are no others.
+    // Treat CR as the line ending if the file has no LF (classic Mac OS).
     let text = if unfenced.contains('\n') { unfenced } else { unfenced.replace('\r', "\n").into() };
     let found = Dotenv { remarks, ..Dotenv::default() };
     let mut reader = Reader { text: &text, at: 0, line: 1, outer, earlier, found };
@@ -65,7 +64,7 @@ pub fn parse(text: &str, outer: Variables<'_>, earlier: &BTreeMap<String, String
     reader.found
 }
 
-/// Reads lines `KEY=value` word by word as `docker run --env-file` does: no quotes, no substitution.
+/// Parses `KEY=value` lines literally, like `docker run --env-file`: no quotes, no interpolation.
 pub fn parse_raw(text: &str, outer: Variables<'_>) -> Dotenv {
     let mut found = Dotenv::default();
     for (line, content) in (1..).zip(text.lines()) {
@@ -86,10 +85,9 @@ pub fn parse_raw(text: &str, outer: Variables<'_>) -> Dotenv {
     found
 }
 
-/// A file being read, statement by statement.
 struct Reader<'t> {
     text: &'t str,
-    /// Where the present statement's line begins.
+    /// Byte offset of the line on which the current statement starts.
     at: usize,
     line: u32,
     outer: Variables<'t>,
@@ -100,7 +98,7 @@ struct Reader<'t> {
 // === impl Reader ===
 
 impl<'t> Reader<'t> {
-    /// The place of a byte of the present statement.
+    /// Converts a byte offset in the current statement to line and column.
     fn mark(&self, at: usize) -> Mark {
         let before = &self.text[self.at..at];
         let lines = u32::try_from(before.matches('\n').count()).unwrap_or(0);
@@ -112,7 +110,7 @@ impl<'t> Reader<'t> {
         self.found.faults.push(Fault::new(self.mark(at), message, hint));
     }
 
-    /// The line that begins here, and where the next one does.
+    /// The rest of the line from offset `at`, and the offset of the next line.
     fn line_at(&self, at: usize) -> (&'t str, usize) {
         let text = self.text;
         let rest = &text[at..];
@@ -145,7 +143,7 @@ impl<'t> Reader<'t> {
         next
     }
 
-    /// Reads the value that begins here and returns where the line after it begins.
+    /// Parses the value at offset `at` and returns the offset of the following line.
     fn value(&mut self, key: &str, at: usize) -> usize {
         let (line, next) = self.line_at(at);
         let content = line.trim_start();
@@ -189,7 +187,7 @@ impl<'t> Reader<'t> {
         next
     }
 
-    /// Takes what stands in quotes.
+    /// Stores a quoted value. Only double-quoted values are interpolated.
     fn take(&mut self, key: &str, quote: char, at: usize, inside: &str) {
         match quote {
             '\'' => _ = self.found.variables.insert(key.to_owned(), inside.replace("\\'", "'")),
@@ -197,7 +195,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// Puts variables into a text that is written as `written`, at `at`.
+    /// Interpolates `text` and stores it under `key`. `written` is its source at offset `at`, for error positions.
     fn substitute(&mut self, key: &str, text: String, at: usize, written: &str) {
         let expanded = {
             let lookup = |name: &str| {
@@ -219,13 +217,13 @@ impl<'t> Reader<'t> {
     }
 }
 
-/// Where a variable is asked for in a text whose escapes are still there.
+/// The offset of a variable reference in the source text, before unescaping.
 fn place_in(written: &str, unset: &Unset) -> usize {
     let brace = if unset.is_braced { "{" } else { "" };
     written.find(&format!("${brace}{}", unset.name)).unwrap_or(0)
 }
 
-/// A `#` begins a remark after white space only: it belongs to a colour, and to a password.
+/// The offset of an inline comment. `#` starts one only after whitespace, as colours and passwords contain it.
 fn remark_in(line: &str) -> Option<usize> {
     let mut before = 'x';
     line.char_indices().find_map(|(at, c)| {
@@ -235,7 +233,7 @@ fn remark_in(line: &str) -> Option<usize> {
     })
 }
 
-/// What stands between turned quotes, when they surround the whole value, and which quote was meant.
+/// If typographic quotes surround the whole value, returns the matching ASCII quote and the text inside.
 fn quotes_of_an_editor(value: &str) -> Option<(char, &str)> {
     let (first, last) = (value.chars().next()?, value.chars().next_back()?);
     let quote = plain_quote(first).filter(|quote| plain_quote(last) == Some(*quote))?;
@@ -255,8 +253,7 @@ fn closing_quote(body: &str, quote: char) -> Option<usize> {
     None
 }
 
-/// Escapes of a double-quoted value: those of a shell's `echo`, others stay. `\$` becomes `$$`, which substitution turns into a dollar
-/// sign.
+/// Resolves `echo`-style escapes in a double-quoted value. `\$` becomes `$$`, a literal `$` after interpolation.
 fn unescape(body: &str) -> String {
     let mut text = String::with_capacity(body.len());
     let mut rest = body;

@@ -1,6 +1,6 @@
-//! A file's bytes as text: UTF-8, or UTF-16 with its mark, as editors on Windows save it.
+//! Decodes manifests and env files: UTF-8, or UTF-16 with a byte-order mark, as Windows editors write it.
 //!
-//! Never guesses a code page: what is neither is refused at the first byte that does not fit. Used for the manifest and for env files.
+//! Never guesses a code page: anything else is rejected at the first invalid byte.
 
 use std::borrow::Cow;
 
@@ -49,7 +49,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Fault> {
     }
 }
 
-/// The place behind a text.
+/// The line and column just after the end of `text`.
 pub fn mark_after(text: &str) -> Mark {
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX).saturating_add(1);
     let last_line = text.rsplit('\n').next().unwrap_or_default();

@@ -1,6 +1,6 @@
-//! The one place of this room that reads files: the manifest, `.env`, env files, configs and secrets.
+//! Finds and reads manifests, env files, configs and secrets: the only file system access in `manifest`.
 //!
-//! Never reads more than it is allowed, never waits for a pipe. Called by the commands, which hand it to `load`.
+//! Reads are size-limited and never block on a pipe. The commands pass `Disk` to `load`.
 
 use std::collections::BTreeMap;
 use std::fs::{File, metadata};
@@ -11,16 +11,16 @@ use proto::limits::MANIFEST_MAX_BYTES;
 
 use super::{ReadError, Sources, dotenv, encoding};
 
-/// Names of a directory's manifest, the first that exists is taken.
+/// Default manifest names, in order of preference.
 const DEFAULT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
-/// The variable that names the files.
+/// Lists the manifest files, as an alternative to `-f`.
 const FILES_VARIABLE: &str = "COMPOSE_FILE";
-/// The variable with what stands between them.
+/// Overrides the separator in `COMPOSE_FILE`.
 const SEPARATOR_VARIABLE: &str = "COMPOSE_PATH_SEPARATOR";
-/// The variable with files of variables, which take the place of `.env`; `--env-file` sets it.
+/// Lists env files to use instead of `.env`; set by `--env-file`.
 pub const ENV_FILES_VARIABLE: &str = "COMPOSE_ENV_FILES";
-/// Names of the file that is merged over it when no file is named, the first that exists is taken.
+/// Default override file names, in order of preference. Used only if no manifest is named explicitly.
 const OVERRIDE_FILES: [&str; 4] =
     ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
 
@@ -30,7 +30,7 @@ pub struct Disk;
 
 impl Sources for Disk {
     fn read(&self, path: &Path, max_bytes: usize) -> Result<Vec<u8>, ReadError> {
-        // Asked before opening: opening a pipe would wait for its writer.
+        // Check before opening, because opening a FIFO blocks until it has a writer.
         if !metadata(path).map_err(read_error)?.is_file() {
             return Err(ReadError::NotAFile);
         }
@@ -49,8 +49,8 @@ fn read_error(error: std::io::Error) -> ReadError {
     }
 }
 
-/// The files that are meant when none is named: those of COMPOSE_FILE, from the environment or from the directory's `.env`, else those
-/// of the directory, else of the nearest one above it that has any. Empty: there are none.
+/// The manifest files to use without `-f`: `COMPOSE_FILE` (from the environment or `.env`), or else the default files
+/// in `dir` or its nearest ancestor that has any. Empty if none are found.
 pub fn chosen(dir: &Path, env: &BTreeMap<String, String>, sources: &dyn Sources) -> Vec<PathBuf> {
     let named = env_files(env);
     let mut dotenv = BTreeMap::new();
@@ -70,13 +70,13 @@ pub fn chosen(dir: &Path, env: &BTreeMap<String, String>, sources: &dyn Sources)
     }
 }
 
-/// The files of variables that are named instead of `.env`.
+/// The env files listed in `COMPOSE_ENV_FILES`.
 pub fn env_files(env: &BTreeMap<String, String>) -> Vec<PathBuf> {
     let named = env.get(ENV_FILES_VARIABLE).map(String::as_str).unwrap_or_default();
     named.split(',').map(str::trim).filter(|file| !file.is_empty()).map(PathBuf::from).collect()
 }
 
-/// The files of a directory, or of the nearest one above it that has any, named from where the user is.
+/// The default files in `dir` or its nearest ancestor that has any, relative to `dir`.
 fn nearest(dir: &Path) -> Vec<PathBuf> {
     let mut way = PathBuf::new();
     for dir in dir.ancestors() {
@@ -89,7 +89,7 @@ fn nearest(dir: &Path) -> Vec<PathBuf> {
     Vec::new()
 }
 
-/// The manifest of a directory, if it has one, and the file that is merged over it, if it has that. As names in it.
+/// The names of the default manifest in `dir` and of its override file, as far as they exist.
 fn discover(dir: &Path) -> Vec<PathBuf> {
     let first_of = |names: [&str; 4]| names.iter().find(|name| dir.join(name).is_file()).map(PathBuf::from);
     match first_of(DEFAULT_FILES) {

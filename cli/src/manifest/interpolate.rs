@@ -10,19 +10,18 @@ use proto::limits::MANIFEST_MAX_BYTES;
 
 use super::tree::{Fault, Mark, Node, Scalar, Value};
 
-/// How deep defaults may hold substitutions that have defaults.
+/// Maximum nesting of `${A:-${B:-...}}`.
 const NESTING_MAX: usize = 16;
-/// Bytes that all substituted values of one file may have together.
+/// Total size limit for all interpolated values.
 const SUBSTITUTED_MAX_BYTES: usize = 4 * MANIFEST_MAX_BYTES;
 const FORMS: &str = "write `${NAME}`, `${NAME:-default}` or `${NAME:?message}`; a dollar sign itself is `$$`";
 
-/// Where variables come from.
+/// Looks up a variable by name.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Where the n-th dollar sign (from 0) of the value at a place stands.
+/// Given a value's position and n (from 0), returns the position of its n-th `$`.
 pub type Dollars<'a> = &'a dyn Fn(Mark, usize) -> Mark;
 
-/// A text after substitution.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Expanded {
     pub text: String,
@@ -34,16 +33,16 @@ pub struct Expanded {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unset {
     pub name: String,
-    /// Bytes before its dollar sign.
+    /// Byte offset of the `$`.
     pub offset: usize,
-    /// Written `${NAME}`: nobody means a dollar sign by that.
+    /// Written as `${NAME}`, so clearly not meant as a literal `$`.
     pub is_braced: bool,
 }
 
 /// Why a text cannot be substituted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// Bytes before the substitution that fails.
+    /// Byte offset of the failing substitution.
     pub offset: usize,
     pub message: String,
     pub hint: String,
@@ -52,7 +51,6 @@ pub struct Refusal {
 // === impl Unset ===
 
 impl Unset {
-    /// What is said about it.
     pub fn message(&self) -> String {
         let name = &self.name;
         match self.is_braced {
@@ -74,12 +72,12 @@ struct Expander<'a> {
     source: &'a str,
     variables: Variables<'a>,
     unset: Vec<Unset>,
-    /// Braces in defaults are pairs, as far as is known.
+    /// False once a default value with unbalanced braces has been seen.
     has_pairs: bool,
 }
 
 impl Expander<'_> {
-    /// Copies a part of the text and substitutes in it. Without `out` it only looks whether it could.
+    /// Interpolates `part` of the source into `out`. Without `out` it only checks the syntax.
     fn run(&mut self, part: Range<usize>, depth: usize, mut out: Option<&mut String>) -> Result<(), Refusal> {
         let source = self.source;
         let mut at = part.start;
@@ -176,8 +174,8 @@ impl Expander<'_> {
         Ok(close + 1)
     }
 
-    /// The brace that closes a default. Those in it are pairs, as in `{"a":1}`; in a text where they are not, the first one
-    /// closes that belongs to no substitution.
+    /// Finds the `}` that ends a default value, skipping balanced braces as in `{"a":1}`. If braces are unbalanced,
+    /// only nested `${...}` are skipped.
     fn closing(&mut self, from: usize, end: usize) -> Option<usize> {
         let text = &self.source[from..end];
         let paired = if self.has_pairs { closing_brace(text, false) } else { None };
@@ -186,7 +184,7 @@ impl Expander<'_> {
     }
 }
 
-/// The first closing brace without an opening one. `only_own`: only `${` opens.
+/// The offset of the first unmatched `}`. With `only_own`, only `${` counts as an opening brace.
 fn closing_brace(text: &str, only_own: bool) -> Option<usize> {
     let (mut open, mut before) = (0_usize, b' ');
     for (at, byte) in text.bytes().enumerate() {
@@ -196,7 +194,7 @@ fn closing_brace(text: &str, only_own: bool) -> Option<usize> {
             b'}' => open -= 1,
             _ => {}
         }
-        // The second of two dollar signs opens nothing.
+        // `$$` is an escape, so `$${` does not open a substitution.
         before = if byte == b'$' && before == b'$' { b' ' } else { byte };
     }
     None
@@ -226,21 +224,20 @@ fn name_length(text: &str) -> usize {
     text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len())
 }
 
-/// What the substitution of a tree had to say.
+/// Errors and warnings from interpolating a tree.
 #[derive(Debug, Default)]
 pub struct Findings {
-    /// What is to be said of each variable that is not set, with the place that first asked for it.
+    /// For each unset variable, the position of its first use and the warning.
     pub unset: BTreeMap<String, (Mark, String)>,
     /// Substitutions that failed, each with the place of its value.
     pub faults: Vec<(Mark, Fault)>,
-    /// Bytes of all values that were substituted, also earlier: what is found in one file counts for the next.
+    /// Running total across all files, for the size limit.
     pub substituted_bytes: usize,
 }
 
-/// What a tree is substituted with.
+/// The lookups needed to interpolate a tree.
 #[derive(Clone, Copy)]
 pub struct Substitution<'a> {
-    /// Where variables come from.
     pub variables: Variables<'a>,
     pub dollars: Dollars<'a>,
 }

@@ -1,7 +1,7 @@
-//! Compose file to typed project: `load` reads, substitutes, lowers and checks; what it cannot honour it refuses by name and place.
+//! Loads Compose files into a typed project. Unsupported keys are rejected with their name and position.
 //!
-//! Pure: files come through `Sources`, the environment is an argument; only `files` touches a disk. Never speaks to a server.
-//! Called by `ctl apply`, `plan`, `check`, `config` and `dev`. Rules of the keys: Compose Specification; what each key's verdict is: `lower/keys`.
+//! Pure except for `files`: contents come through `Sources`, and the environment is an argument. Never contacts a
+//! server. Called by `ctl apply`, `plan`, `check`, `config` and `dev`. `lower/keys` lists the unsupported keys.
 
 mod assemble;
 mod canonical;
@@ -42,25 +42,21 @@ pub use spans::Spans;
 
 use lower::context::Context;
 
-/// Where files come from. The disk in production, a map in tests.
+/// File access: the disk in production, a map in tests.
 pub trait Sources {
-    /// The content of a file of at most `max_bytes`.
     fn read(&self, path: &Path, max_bytes: usize) -> Result<Vec<u8>, ReadError>;
 }
 
-/// Why a file's content is not to be had.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// There is no such file.
     #[error("there is no such file")]
     NotFound,
     /// It is a directory, a socket or the like.
     #[error("it is not a file")]
     NotAFile,
-    /// It has more bytes than may be read.
     #[error("it has more than {max_bytes} bytes")]
     TooLarge { max_bytes: usize },
-    /// Anything else, in the words of the operating system.
+    /// Any other OS error.
     #[error("{0}")]
     Other(String),
 }
@@ -68,28 +64,28 @@ pub enum ReadError {
 /// The manifest to load.
 #[derive(Debug, Clone)]
 pub enum Input {
-    /// A file; relative to the working directory. What it names is relative to its own directory.
+    /// A file, relative to the working directory. Paths in it are relative to its own directory.
     File(PathBuf),
-    /// A text, as from standard input. What it names is relative to the working directory.
+    /// Text such as standard input. Paths in it are relative to the working directory.
     Text {
-        /// How problems name it, `-` for instance.
+        /// The name in messages, such as `-`.
         name: String,
         bytes: Vec<u8>,
     },
 }
 
-/// What `load` is told. The environment's values are never shown.
+/// The inputs of `load`. `Debug` hides the environment's values.
 #[derive(Clone)]
 pub struct LoadOptions {
-    /// The manifest: one file or text, or several that are merged, each over those before it. Without any there is nothing to load.
+    /// One or more Compose files, merged in order; later ones override earlier ones.
     pub inputs: Vec<Input>,
-    /// Active profiles; without any those of `COMPOSE_PROFILES`. `*` is all.
+    /// Active profiles. If empty, `COMPOSE_PROFILES` applies. `*` activates all.
     pub profiles: Vec<String>,
-    /// The project's name if the command line says it.
+    /// The project name from `-p`.
     pub project_name: Option<String>,
     /// The process environment. It wins over `.env`.
     pub env: BTreeMap<String, String>,
-    /// Absolute.
+    /// Must be absolute.
     pub working_dir: PathBuf,
 }
 
@@ -105,18 +101,18 @@ impl fmt::Debug for LoadOptions {
     }
 }
 
-/// A project ready to be sent, but for its blobs' digests and its built images.
+/// A loaded project. Before it is sent, configs and secrets must be uploaded and images built.
 #[derive(Debug, Clone)]
 pub struct Loaded {
     /// The project. Digests of configs and secrets are empty: see `with_digests`.
     pub spec: ProjectSpec,
     /// Contents of the configs and secrets that services use.
     pub blobs: Vec<Blob>,
-    /// What must be built first, by service.
+    /// The images to build, by service.
     pub builds: BTreeMap<ServiceName, BuildSpec>,
-    /// What is honoured otherwise than expected, sorted by place.
+    /// Warnings and notes, sorted by position.
     pub notices: Vec<Notice>,
-    /// Where each field stands, for problems that a server finds.
+    /// The source position of each field, to locate errors that the server reports.
     pub spans: Spans,
 }
 
@@ -168,7 +164,7 @@ impl Loaded {
     }
 }
 
-/// Reads a manifest. Errors: every problem that could be found, sorted by place, at most a hundred and a count of the rest.
+/// Loads a manifest. On failure returns up to 100 errors sorted by position, plus a count of the rest.
 pub fn load(options: &LoadOptions, sources: &dyn Sources) -> Result<Loaded, Vec<Problem>> {
     let mut cx = Context::new(sources);
     let assembled = assemble::assemble(options, &mut cx);
@@ -184,12 +180,12 @@ pub fn load(options: &LoadOptions, sources: &dyn Sources) -> Result<Loaded, Vec<
     }
 }
 
-/// The project that a manifest is about, if its files can be read; whether it could be applied is not asked.
+/// The manifest's project name, if its files are readable. Does not validate the manifest.
 pub fn name(options: &LoadOptions, sources: &dyn Sources) -> Option<ProjectName> {
     assemble::name(options, &mut Context::new(sources))
 }
 
-/// A manifest of which nothing else is wrong.
+/// The error for an otherwise valid manifest without a project name.
 fn nameless(file: Arc<str>) -> Problem {
     let hint = Some(project::HINT.to_owned());
     Problem { path: file.to_string(), line: 0, col: 0, message: "the project has no name".into(), hint }

@@ -12,12 +12,12 @@ use super::encoding::mark_after;
 use super::tree::{Entry, Fault, Mark, Merging, Node, Scalar, Value, shorten};
 use super::typography::plain_quote;
 
-/// Nodes that aliases may copy in one file: far above any real manifest, far below a bomb.
+/// Limit on nodes copied by aliases in one file, against "billion laughs" input. Far above any real manifest.
 const ALIAS_MAX_NODES: usize = 20_000;
 /// Bytes of text that aliases may copy in one file.
 const ALIAS_MAX_BYTES: usize = 4 << 20;
 
-/// Reads one YAML document, the file of that number. `None`: there is nothing in it.
+/// Parses one YAML document; `None` if it is empty. `file` is the index to put in its positions.
 pub fn parse(text: &str, file: u16) -> Result<Option<Node>, Fault> {
     check(text)?;
     let mut builder = Builder { file, ..Builder::default() };
@@ -28,7 +28,7 @@ pub fn parse(text: &str, file: u16) -> Result<Option<Node>, Fault> {
     Ok(builder.root.filter(|node| node.value != Value::Null))
 }
 
-/// Refuses what the parser should not see.
+/// Rejects oversized input and control characters before parsing.
 fn check(text: &str) -> Result<(), Fault> {
     if text.len() > MANIFEST_MAX_BYTES {
         let message = format!("the file has {} bytes, at most {MANIFEST_MAX_BYTES} are read", text.len());
@@ -43,7 +43,7 @@ fn check(text: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// From a count or an index from 0 to a number from 1.
+/// Converts a 0-based index to a 1-based number.
 fn count(n: usize) -> u32 {
     u32::try_from(n).unwrap_or(u32::MAX).saturating_add(1)
 }
@@ -75,7 +75,7 @@ fn scan_fault(text: &str, error: &ScanError) -> Fault {
     Fault::new(at, format!("this is not YAML: {}", plain_words(error)), &hint)
 }
 
-/// The last quote up to a line that looks as if it closed one.
+/// The last typographic quote up to `line`, a likely cause of an unclosed string.
 fn turned_quote_before(text: &str, line: u32) -> Option<(u32, char)> {
     let lines = (1..=line).zip(text.lines());
     lines.filter_map(|(number, text)| Some((number, text.chars().rfind(|c| plain_quote(*c).is_some())?))).last()
@@ -128,10 +128,9 @@ fn too_deep(at: Mark) -> Fault {
     Fault::new(at, format!("nested deeper than {MANIFEST_MAX_DEPTH} levels"), "")
 }
 
-/// Size of a subtree, for the budgets of what is copied.
+/// The size of a subtree, for the limits on alias and `extends` expansion.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Weight {
-    /// Values.
     pub nodes: usize,
     /// Bytes of keys and texts.
     pub bytes: usize,
@@ -155,7 +154,7 @@ pub fn weigh(node: &Node) -> Weight {
     sum
 }
 
-/// A collection that is still open.
+/// A list or map that is still being parsed.
 struct Open {
     at: Mark,
     anchor: usize,
@@ -303,7 +302,7 @@ fn add_entry(entries: &mut Entries, key: String, at: Mark, mut value: Node) -> R
     Ok(())
 }
 
-/// The merge key of YAML 1.1: keys written beside it win, earlier maps win over later ones.
+/// Applies the YAML 1.1 merge key `<<`: explicit keys win, and earlier maps win over later ones.
 fn merge_into(entries: &mut Entries, source: Node) -> Result<(), Fault> {
     match source.value {
         Value::Map(more) => {
@@ -324,10 +323,10 @@ fn merge_into(entries: &mut Entries, source: Node) -> Result<(), Fault> {
     }
 }
 
-/// Entries of a map up to which one is found by looking at each.
+/// Maps up to this size use a linear search.
 const FEW: usize = 16;
 
-/// The entries of a map being read. A key is found fast also among tens of thousands, without a second copy of it.
+/// The entries of a map being parsed, with fast duplicate detection that does not copy the keys.
 #[derive(Default)]
 struct Entries {
     all: Vec<Entry>,
@@ -355,7 +354,7 @@ impl Entries {
     }
 }
 
-/// Adds to a collection. Most have one or two values: room for four in each of them would be most of the memory.
+/// Pushes with an initial capacity of 1. Most collections are tiny, so `Vec`'s default of 4 would waste memory.
 fn push<T>(all: &mut Vec<T>, one: T) {
     if all.is_empty() {
         all.reserve_exact(1);
@@ -363,7 +362,7 @@ fn push<T>(all: &mut Vec<T>, one: T) {
     all.push(one);
 }
 
-/// What a tag means: whether it makes a scalar text, and how the value is merged. Others than YAML's and Compose's are refused.
+/// Interprets a tag: whether it forces a string, and how the value merges. Accepts only YAML's and Compose's tags.
 fn meaning(at: Mark, tag: Option<&Tag>) -> Result<(bool, Merging), Fault> {
     let Some(tag) = tag else { return Ok((false, Merging::Merge)) };
     match tag.core_suffix() {

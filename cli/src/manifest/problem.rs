@@ -1,18 +1,17 @@
-//! What is said about a manifest: problems that refuse it and notices that do not, each with its position.
+//! Manifest diagnostics with source positions: errors (`Problem`) and warnings (`Notice`).
 //!
-//! Never decides anything. Made by every file of this room, shown by the commands.
+//! Produced throughout `manifest`, printed by the commands.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Problems kept of one manifest; the rest is counted. More than this nobody reads at once.
+/// Maximum errors reported per manifest; the rest are only counted.
 pub const PROBLEMS_KEPT: usize = 100;
 
-/// Problems up to which every key gets a verdict. Beyond, most of a manifest is not one, and only these are told.
+/// The error limit of `ctl check`. Beyond it, only errors are listed, without per-key verdicts.
 pub const PROBLEMS_JUDGED: usize = 1_000;
 
-/// A place in a file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The file as the user named it.
@@ -39,7 +38,6 @@ pub struct Problem {
     /// Column in characters, from 1.
     pub col: u32,
     pub message: String,
-    /// What to do about it.
     pub hint: Option<String>,
 }
 
@@ -56,7 +54,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Something honoured otherwise than the user may expect. Shown as `file:line:col: text`.
+/// A warning or note that does not block the manifest. Shown as `file:line:col: text`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Notice {
     /// The file as the user named it.
@@ -66,7 +64,7 @@ pub struct Notice {
     /// Column in characters, from 1.
     pub col: u32,
     pub text: String,
-    /// A key means something else than in Compose, or nothing; otherwise it is worth knowing, and the key is honoured.
+    /// True if a key works differently than in Compose, or not at all; false for an informational note.
     pub translates: bool,
 }
 
@@ -79,10 +77,10 @@ impl fmt::Display for Notice {
     }
 }
 
-/// Services that a notice names at most.
+/// Maximum service names listed in one grouped notice.
 const SERVICES_SHOWN: usize = 8;
 
-/// Notices while a manifest is read.
+/// Collects notices while a manifest is loaded.
 #[derive(Debug, Default)]
 pub struct Notices {
     all: Vec<RankedNotice>,
@@ -92,16 +90,16 @@ pub struct Notices {
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RankedNotice {
-    /// Which file of the manifest.
+    /// The file's index, for sorting.
     rank: u16,
     notice: Notice,
     service: Option<Arc<str>>,
 }
 
-/// Notices that say the same of several services.
+/// The same notice for several services.
 struct Group {
     first: Notice,
-    /// The text without the path of a service.
+    /// The text without the `services.NAME.` prefix.
     shared: String,
     has_others: bool,
     services: Vec<Arc<str>>,
@@ -110,7 +108,7 @@ struct Group {
 // === impl Notices ===
 
 impl Notices {
-    /// What comes from now on is about this service, or about none.
+    /// Sets the service to which subsequent notices belong.
     pub fn about(&mut self, service: Option<&str>) {
         self.service = service.map(Arc::from);
     }
@@ -119,14 +117,14 @@ impl Notices {
         self.all.push(RankedNotice { rank, notice, service: self.service.clone() });
     }
 
-    /// All, sorted by place.
+    /// All notices, sorted by position.
     pub fn each(mut self) -> Vec<Notice> {
         self.all.sort();
         self.all.dedup_by(|a, b| a.notice == b.notice);
         self.all.into_iter().map(|noted| noted.notice).collect()
     }
 
-    /// All, sorted by place; what is said of several services stands once, where it is said first.
+    /// The notices sorted by position. One that repeats across services appears once, at its first position.
     pub fn summary(mut self) -> Vec<Notice> {
         self.all.sort();
         let mut groups: Vec<Group> = Vec::new();
@@ -136,7 +134,7 @@ impl Notices {
                 Some(name) => notice.text.replace(&format!("services.{name}."), ""),
                 None => notice.text.clone(),
             };
-            // What is about no service stands for itself.
+            // Notices that belong to no service are not grouped.
             let place = (shared.clone(), service.is_none().then(|| notice.to_string().into()));
             let index = *places.entry(place).or_insert(groups.len());
             match groups.get_mut(index) {

@@ -12,13 +12,13 @@ use super::interpolate::expand;
 use super::lower::context::Context;
 use super::tree::{Fault, Mark, Node, Value};
 
-/// The environment variable that names the project, and by which the manifest can ask for the name.
+/// Sets the project name, and exposes it to interpolation.
 pub const VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 /// What to do about a project without a name.
 pub const HINT: &str = "write `name: NAME` at the top of the file, or use `-p NAME`";
 const RULE: &str = "use a-z, 0-9, `-` and `_`, a letter or digit first, at most 63 characters";
 
-/// The name: the command line's, else the environment's, else that of the last file that has one, else the directory's made fit.
+/// The project name: from `-p`, else the environment, else the last `name:`, else the sanitized directory name.
 pub fn name(
     options: &LoadOptions,
     roots: &[Node],
@@ -38,7 +38,7 @@ pub fn name(
             return None;
         };
         let expanded = expand(&scalar.text, &|name| env.get(name).cloned());
-        // A failed substitution is reported with all the others.
+        // An interpolation error is reported later, by the main pass.
         return parsed(cx, entry.value.at, &expanded.ok()?.text, "name: ");
     }
     from_directory(cx)
@@ -74,7 +74,7 @@ fn from_directory(cx: &mut Context<'_>) -> Option<ProjectName> {
     }
 }
 
-/// A path against a directory, `.` and `..` resolved by the letter.
+/// Joins `path` to `dir` and resolves `.` and `..` lexically.
 pub fn absolute(dir: &Path, path: &Path) -> PathBuf {
     let mut whole = PathBuf::new();
     for part in dir.join(path).components() {
@@ -89,8 +89,8 @@ pub fn absolute(dir: &Path, path: &Path) -> PathBuf {
     whole
 }
 
-/// A path as the manifest writes it at a place: `~` is the home directory, the rest is relative to the directory of the file, which is
-/// that of the project unless the file is included or extended.
+/// Resolves a host path written at `at`. Expands `~`; a relative path is based on the project directory, or on the
+/// file's own if it is included or extended.
 pub fn host_path(cx: &Context<'_>, at: Mark, text: &str) -> Result<PathBuf, String> {
     let in_home = text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
     match (in_home, cx.variable(at, "HOME")) {

@@ -1,15 +1,14 @@
-//! The text of a file of the manifest, kept to tell where in a value a dollar sign stands: a value itself has lost its quotes and folds.
+//! Keeps a file's source text to locate a `$` for error messages, since parsed values lose quotes and line folds.
 //!
-//! Never changed. Made by `assemble` for files that have any.
+//! Created by `assemble` for files that contain a `$`.
 
 use std::cell::OnceCell;
 
 use super::tree::Mark;
 
-/// A text by its lines.
 pub struct Source {
     text: Box<str>,
-    /// Where each line begins, once somebody asks.
+    /// The offset of each line, computed lazily.
     lines: OnceCell<Vec<usize>>,
 }
 
@@ -20,7 +19,7 @@ impl Source {
         Source { text: text.into(), lines: OnceCell::new() }
     }
 
-    /// The place of the n-th dollar sign, from 0, of the value that begins at a place; if there is none, that place.
+    /// The position of the `nth` `$` (from 0) in the value that starts at `at`; falls back to `at`.
     pub fn dollar(&self, at: Mark, nth: usize) -> Mark {
         let lines = self.lines.get_or_init(|| {
             let ends = self.text.match_indices('\n').map(|(end, _)| end + 1);

@@ -1,6 +1,6 @@
-//! Where each field of the manifest stands, so that a problem which a server finds can be shown at its line.
+//! Maps field paths to source positions, so that an error from the server can point at a manifest line.
 //!
-//! Never holds values. Built by `load`, asked by the commands.
+//! Holds no values. Built by `load`, used by the commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,14 +8,13 @@ use std::sync::Arc;
 use super::problem::Position;
 use super::tree::{Mark, Node, Value};
 
-/// Fields remembered; more than a manifest within the other limits has.
+/// Maximum fields recorded; more than a manifest within the other limits has.
 const SPANS_KEPT: usize = 50_000;
 /// Levels of nesting remembered: `services.web.deploy.resources.limits.memory` has six.
 const DEPTH: usize = 8;
-/// Bytes of a field's path.
 const PATH_MAX_BYTES: usize = 256;
 
-/// Fields such as `services.web.ports[0]` with the place of their key or item.
+/// Source positions by field path, such as `services.web.ports[0]`.
 #[derive(Debug, Clone, Default)]
 pub struct Spans {
     files: Vec<Arc<str>>,
@@ -23,7 +22,7 @@ pub struct Spans {
 }
 
 impl Spans {
-    /// Of a document; `files` are the names of the files by the number in a mark.
+    /// Indexes a document. `files`: the file names, indexed by `Mark::file`.
     pub(super) fn of(root: &Node, files: Vec<Arc<str>>) -> Spans {
         let mut spans = Spans { files, marks: BTreeMap::new() };
         spans.walk(root, "", 0);
@@ -58,7 +57,7 @@ impl Spans {
         self.marks.insert(path, at);
     }
 
-    /// The place of a field, or of the nearest field around it that is written in the file.
+    /// The position of a field or, if the manifest does not contain it, of its nearest ancestor.
     pub fn locate(&self, field: &str) -> Option<Position> {
         let mut path = field;
         loop {
@@ -69,7 +68,6 @@ impl Spans {
         }
     }
 
-    /// All fields with their places, by path.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Position)> {
         self.marks.iter().map(move |(path, mark)| (path.as_str(), self.position(mark)))
     }

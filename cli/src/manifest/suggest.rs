@@ -1,11 +1,9 @@
-//! Did you mean: the nearest of the words that would have been right.
-//!
-//! Never guesses far. Used for keys and for names of services, volumes, networks, configs and secrets.
+//! "Did you mean" suggestions for misspelled keys and names, by edit distance.
 
 /// Words longer than this are not typing errors.
 const WORD_MAX: usize = 40;
 
-/// The candidate nearest to `word`, when it is near enough to be a slip: a third of its letters, at least one.
+/// The candidate closest to `word`, within an edit distance of a third of its length (at least 1, at most 3).
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if word.len() > WORD_MAX {
         return None;
@@ -20,7 +18,7 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
         .map(|(_, c)| c)
 }
 
-/// Letters to insert, remove, replace or swap with their neighbour.
+/// Case-insensitive edit distance: insertions, deletions, substitutions and adjacent swaps.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.to_lowercase().chars().collect(), b.to_lowercase().chars().collect());
     let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];

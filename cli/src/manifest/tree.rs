@@ -1,18 +1,18 @@
-//! A YAML document as a tree in which every key and every value knows its line and column.
+//! A YAML tree with a source position on every key and value.
 //!
-//! Never types a scalar before it is asked: `80` stays text until a rule wants a number, so that what was substituted for
-//! a variable can be either. Built by `parse`, changed by `interpolate`, read by `lower`.
+//! Scalars stay text until a caller asks for a type, so an interpolated value can be a string or a number. Built by
+//! `parse`, changed by `interpolate`, read by `lower`.
 
 /// File, line and column (in characters); the latter two from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Mark {
-    /// Which of the files that were read, in the order of reading: the context knows its name and directory.
+    /// Index into the `Context`'s files, in the order they were read.
     pub file: u16,
     pub line: u32,
     pub col: u32,
 }
 
-/// A complaint about one place of the file being read.
+/// An error at a position in the file being read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     pub at: Mark,
@@ -21,32 +21,31 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// A complaint at a place.
     pub fn new(at: Mark, message: impl Into<String>, hint: &str) -> Self {
         let hint = (!hint.is_empty()).then(|| hint.to_owned());
         Fault { at, message: message.into(), hint }
     }
 }
 
-/// A value and where it stands.
+/// A YAML value with its source position.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Node {
-    /// Its first character; for an absent value that of its key.
+    /// The start of the value, or of its key if the value is omitted.
     pub at: Mark,
     pub value: Value,
-    /// What it does to the value it is merged over.
+    /// Set by the tags `!override` and `!reset`.
     pub merging: Merging,
 }
 
-/// What a value does to the one of the same key in an earlier file (Compose Specification, section 13).
+/// How a value combines with that of the same key in an earlier file (Compose Specification, section 13).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Merging {
-    /// They become one by the rules of the key.
+    /// Merge by the key's normal rule.
     #[default]
     Merge,
-    /// `!override`: it takes the other's place.
+    /// `!override`: replace the earlier value.
     Override,
-    /// `!reset`: the key is taken away.
+    /// `!reset`: remove the key.
     Reset,
 }
 
@@ -68,15 +67,13 @@ pub struct Scalar {
     pub text: String,
     /// Written without quotes: may be a number or a boolean.
     pub plain: bool,
-    /// A variable was substituted in it: may be whatever is wanted.
+    /// Contains an interpolated variable, so it may be read as any scalar type.
     pub substituted: bool,
 }
 
-/// One key of a mapping with its value.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Entry {
     pub key: String,
-    /// Where the key stands.
     pub at: Mark,
     pub value: Node,
 }
@@ -118,12 +115,11 @@ fn is_number(text: &str) -> bool {
 }
 
 impl Node {
-    /// A value at a place, without a tag.
     pub fn new(at: Mark, value: Value) -> Self {
         Node { at, value, merging: Merging::Merge }
     }
 
-    /// Whether two values say the same, wherever they stand.
+    /// Structural equality, ignoring source positions.
     pub fn says_the_same_as(&self, other: &Node) -> bool {
         match (&self.value, &other.value) {
             (Value::Null, Value::Null) => true,
@@ -139,7 +135,7 @@ impl Node {
         }
     }
 
-    /// What it is, for `expected X, found Y`.
+    /// Describes the value for `expected X, found Y`.
     pub fn describe(&self) -> String {
         match &self.value {
             Value::Null => "nothing".into(),
@@ -153,7 +149,6 @@ impl Node {
         }
     }
 
-    /// The value under a key of a map.
     pub fn get(&self, key: &str) -> Option<&Entry> {
         match &self.value {
             Value::Map(entries) => entries.iter().find(|e| e.key == key),
@@ -162,7 +157,7 @@ impl Node {
     }
 }
 
-/// Characters of a text that messages and paths show at most.
+/// Maximum characters of user text quoted in a message or key path.
 const SHORT_MAX: usize = 40;
 
 /// At most 40 characters of a text in one line, for messages.
@@ -172,7 +167,7 @@ pub fn shorten(text: &str) -> String {
     short
 }
 
-/// The same, written behind another text.
+/// Like `shorten`, but appends to `out`.
 pub fn push_short(out: &mut String, text: &str) {
     if text.len() <= SHORT_MAX && text.bytes().all(|b| (b' '..=b'~').contains(&b)) {
         return out.push_str(text);

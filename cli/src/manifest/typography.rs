@@ -1,25 +1,24 @@
-//! What word processors, web pages and chats do to a text on its way into a file: quotes turned, no-break spaces, fences around it.
+//! Repairs copy-and-paste damage before parsing: typographic quotes, no-break spaces and Markdown code fences.
 //!
-//! Undone only where YAML has quotes and white space of its own; what stands inside of a value stays. Every line keeps its number.
-//! Called for the manifest and for env files before they are parsed.
+//! Changes only quotes and whitespace that are YAML syntax, never the inside of a value. Preserves line numbers. Used
+//! for manifests and env files.
 
 use std::borrow::Cow;
 
 use super::tree::{Fault, Mark};
 
 const FENCE: &str = "```";
-/// Characters that turned quotes may surround: a longer value was not typed by hand.
+/// How many characters to search for a closing typographic quote. A longer value was not typed by hand.
 const QUOTE_MAX: usize = 1_000;
 
-/// A text as it was meant.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CorrectedText<'t> {
     pub text: Cow<'t, str>,
-    /// What the user should know about it, each with its place.
+    /// Notes about the repairs, with their positions.
     pub remarks: Vec<(Mark, String)>,
 }
 
-/// The plain quote that an editor turned into this one.
+/// The ASCII equivalent of a typographic quote.
 pub fn plain_quote(c: char) -> Option<char> {
     match c {
         '“' | '”' | '„' | '‟' => Some('"'),
@@ -28,7 +27,7 @@ pub fn plain_quote(c: char) -> Option<char> {
     }
 }
 
-/// White space that only looks like a space.
+/// Whether `c` is a non-ASCII space, such as a no-break space.
 pub fn is_odd_space(c: char) -> bool {
     !c.is_ascii() && c.is_whitespace() && !matches!(c, '\u{85}' | '\u{2028}' | '\u{2029}')
 }
@@ -37,7 +36,7 @@ fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t') || is_odd_space(c)
 }
 
-/// A YAML text as it was meant.
+/// Applies all repairs to a YAML text.
 pub fn yaml(text: &str) -> Result<CorrectedText<'_>, Fault> {
     let mut meant = without_fences(text)?;
     if meant.text.contains(|c| is_odd_space(c) || plain_quote(c).is_some()) {
@@ -55,7 +54,7 @@ pub fn yaml(text: &str) -> Result<CorrectedText<'_>, Fault> {
     Ok(meant)
 }
 
-/// Takes away the fences of Markdown, and what stands outside of them.
+/// Strips Markdown code fences and any text outside them.
 pub fn without_fences(text: &str) -> Result<CorrectedText<'_>, Fault> {
     let whole = CorrectedText { text: Cow::Borrowed(text), remarks: Vec::new() };
     if !text.contains(FENCE) {
@@ -95,20 +94,20 @@ fn place(line: usize) -> Mark {
 struct Block {
     /// Column of the key or the dash it belongs to: its lines are indented further.
     parent: usize,
-    /// Whether its first line is indented by odd spaces: then all are.
+    /// Whether the first line is indented with non-ASCII spaces; if so, all lines are assumed to be.
     is_odd: Option<bool>,
 }
 
-/// Lines of YAML, read only as far as to know what is a value.
+/// A minimal YAML scanner that only distinguishes syntax from the contents of values.
 #[derive(Default)]
 struct Lines {
     out: String,
-    /// The first place of a turned quote.
+    /// The position of the first typographic quote.
     turned: Option<Mark>,
     block: Option<Block>,
     /// A quote that was opened on an earlier line.
     quote: Option<char>,
-    /// Brackets that are open.
+    /// Nesting depth of `[` and `{`.
     flow: usize,
     /// Column of the last key or dash.
     parent: usize,
@@ -139,7 +138,7 @@ impl Lines {
         self.out.push_str(ending);
     }
 
-    /// Writes a line of a block scalar, if this is one.
+    /// If the line continues a block scalar, copies it to the output and returns true.
     fn is_of_block(&mut self, content: &str) -> bool {
         let Some(block) = &mut self.block else { return false };
         let text = content.trim_start_matches(is_space);
@@ -164,14 +163,14 @@ impl Lines {
         true
     }
 
-    /// Writes white space as plain spaces and returns what follows it.
+    /// Copies leading whitespace as ASCII spaces and returns the rest.
     fn spaces<'l>(&mut self, text: &'l str) -> &'l str {
         let rest = text.trim_start_matches(is_space);
         self.out.extend(text[..text.len() - rest.len()].chars().map(|c| if is_odd_space(c) { ' ' } else { c }));
         rest
     }
 
-    /// Writes what begins here and returns what follows it.
+    /// Copies the next token to the output and returns the rest.
     fn token<'l>(&mut self, text: &'l str, line: u32, column: usize) -> &'l str {
         let Some(first) = text.chars().next() else { return "" };
         let after = &text[first.len_utf8()..];
@@ -245,7 +244,7 @@ impl Lines {
         ""
     }
 
-    /// What turned quotes surround, when they surround a whole value or key; and what follows.
+    /// If typographic quotes surround a whole key or value, returns the text inside and the text after them.
     fn turned<'l>(&self, text: &'l str) -> Option<(&'l str, &'l str)> {
         let first = text.chars().next()?;
         let quote = plain_quote(first)?;
@@ -261,7 +260,7 @@ impl Lines {
         })
     }
 
-    /// Bytes of a text without quotes, the white space behind it left out.
+    /// The byte length of the unquoted scalar at the start of `text`, without trailing whitespace.
     fn plain_length(&self, text: &str) -> usize {
         let mut before = 'x';
         let end = text.char_indices().find(|(at, c)| {
@@ -277,12 +276,12 @@ impl Lines {
         });
         let plain = &text[..end.map_or(text.len(), |(at, _)| at)];
         let length = plain.trim_end_matches(is_space).len();
-        // A lone `:` or bracket that ends nothing is still a step forward.
+        // Always consume at least one character, so that the scan makes progress.
         if length > 0 { length } else { text.chars().next().map_or(0, char::len_utf8) }
     }
 }
 
-/// What may follow `|` and `>`: how ends and indentation are kept, and a remark.
+/// Whether the text after `|` or `>` is a block scalar header: chomping and indent indicators, and a comment.
 fn is_block_header(after: &str) -> bool {
     let rest = after.trim_start_matches(|c: char| matches!(c, '+' | '-') || c.is_ascii_digit());
     let remark = rest.trim_start_matches(is_space);

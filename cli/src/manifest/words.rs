@@ -1,6 +1,6 @@
-//! The little languages inside scalars: durations, byte sizes, processors, permission bits, command lines.
+//! Parsers for durations, byte sizes, CPU counts, file modes and command lines.
 //!
-//! Never knows where a text came from; an error is only what to say. Called by `lower`.
+//! Errors are plain messages; the caller, `lower`, adds the position.
 
 use std::str::FromStr;
 
@@ -125,15 +125,14 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     scaled(number, factor).ok_or_else(hint)
 }
 
-/// Processors such as `0.5` or `2`, in thousandths, at least one.
+/// Parses a CPU count such as `0.5` or `2` into millicores, at least 1.
 pub fn cpu_millis(text: &str) -> Result<u64, String> {
     let hint = || "write a number of processors, such as `0.5` or `2`".to_owned();
     let millis = scaled(text, 1000).ok_or_else(hint)?;
     if millis == 0 || millis > 1_000_000 { Err(hint()) } else { Ok(millis) }
 }
 
-/// Permission bits. Octal as text (`"0440"`, `"440"`) or with a leading zero; an unquoted number without one would be decimal in
-/// Compose, which nobody means, and is refused.
+/// Parses an octal file mode: `"0440"`, `"440"` or `0440`. Rejects an unquoted `440`, which Compose reads as decimal.
 pub fn mode(text: &str, is_number: bool) -> Result<u32, String> {
     let digits = text.strip_prefix("0o").unwrap_or(text);
     if is_number && !text.starts_with('0') {
@@ -158,7 +157,7 @@ pub fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// A name of DNS, letters, digits, `-` and `_` between dots.
+/// Whether `text` is a DNS name: dot-separated labels of letters, digits, `-` and `_`.
 pub fn is_host_name(text: &str) -> bool {
     let is_label = |label: &str| {
         let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';

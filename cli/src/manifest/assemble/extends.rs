@@ -1,7 +1,7 @@
-//! `extends`: a service over another one, of its own file or of another (Compose Specification, section 05).
+//! `extends`: merges a service over a base service from the same or another file (Compose Specification, section 05).
 //!
-//! Paths of the other service stay relative to the file it stands in. What it refers to (volumes, networks, dependencies) is not
-//! taken along: the Specification leaves that to the one who extends. Called by `assemble`.
+//! The base's paths stay relative to its own file. As specified, the volumes, networks and services that it refers to
+//! are not imported. Called by `assemble`.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -12,24 +12,24 @@ use super::super::project;
 use super::super::tree::{Mark, Node, Value};
 use super::{Assembly, EXTENDS_MAX_BYTES, EXTENDS_MAX_DEPTH, EXTENDS_MAX_NODES, merge, remote, services};
 
-/// Where a service's name is looked for.
+/// The documents in which a base service is looked up.
 #[derive(Clone, Copy)]
 struct Scope<'n> {
     root: &'n Node,
-    /// Documents that it will be merged over.
+    /// The earlier manifest files, merged.
     before: Option<&'n Node>,
-    /// The document is a file of which only this service is taken: its variables are not put in yet.
+    /// The document was loaded only for `extends` and has not been interpolated.
     is_raw: bool,
 }
 
-/// A service that is extended.
+/// The base service that an `extends` refers to.
 struct Target {
     service: String,
     at: Mark,
     file: Option<(String, Mark)>,
 }
 
-/// Services on the way, each as the place of its value: one place is one service.
+/// The chain of services being resolved, for cycle detection. A source position identifies a service.
 type Way = Vec<(Mark, String)>;
 
 impl Assembly<'_, '_> {
@@ -51,13 +51,13 @@ impl Assembly<'_, '_> {
         for (index, at, service, is_whole) in extended {
             entries[index].value = service;
             if !is_whole {
-                // What it lacks would have come from there.
+                // Suppress follow-up errors about keys that the missing base might have provided.
                 self.cx.silence(at);
             }
         }
     }
 
-    /// A service with all it extends, without the key itself; and whether nothing is missing.
+    /// The service merged over its bases, with `extends` removed, and whether all bases were found.
     fn extended(&mut self, name: &str, service: &Node, scope: Scope<'_>, way: &mut Way) -> (Node, bool) {
         let mut own = service.clone();
         let Value::Map(entries) = &mut own.value else { return (own, true) };
@@ -74,7 +74,7 @@ impl Assembly<'_, '_> {
         }
     }
 
-    /// What a service extends, with all that it extends itself.
+    /// Finds the base service and recursively resolves its own `extends`.
     fn base(&mut self, field: &Field<'_>, scope: Scope<'_>, way: &mut Way) -> Option<(Node, bool)> {
         let target = self.target(field)?;
         if way.len() > EXTENDS_MAX_DEPTH {
@@ -101,7 +101,7 @@ impl Assembly<'_, '_> {
         self.may_copy(&base, target.at).then_some((base, is_whole))
     }
 
-    /// Told once, from wherever it is entered.
+    /// Reports an `extends` cycle once, whichever member it was reached from.
     fn circle(&mut self, target: &Target, way: &[(Mark, String)]) {
         if !self.circled.insert(way.iter().map(|(at, _)| *at).min().unwrap_or(target.at)) {
             return;
@@ -130,7 +130,7 @@ impl Assembly<'_, '_> {
         Some(Target { service: self.cx.filled_text(&service)?.to_owned(), at: service.node.at, file })
     }
 
-    /// The service in the document, or in one that it will be merged over.
+    /// Looks up the base service in this document, then in the earlier files.
     fn found(&mut self, target: &Target, scope: Scope<'_>) -> Option<Node> {
         let places = [Some(scope.root), scope.before].into_iter().flatten();
         let entry = places.filter_map(services).find_map(|node| node.get(&target.service));
@@ -154,7 +154,7 @@ impl Assembly<'_, '_> {
         Some(service)
     }
 
-    /// The file that is named at a place, read once.
+    /// Loads and caches the file named by `extends.file`.
     fn document(&mut self, file: &str, at: Mark) -> Option<Rc<Node>> {
         if let Some(what) = remote(file) {
             let message = format!("`{file}` is {what}: only files of this machine can be extended");

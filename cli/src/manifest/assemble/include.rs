@@ -1,7 +1,7 @@
-//! `include`: the services, volumes, networks, configs and secrets of other files, each file with its own directory and variables
-//! (Compose Specification, section 14).
+//! `include`: imports the services, volumes, networks, configs and secrets of other files, each with its own directory
+//! and variables (Compose Specification, section 14).
 //!
-//! Never merges: what both files name is refused, unless both say the same. Called by `assemble`.
+//! Never merges: a name defined in both files is an error unless the definitions are equal. Called by `assemble`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::super::project;
 use super::super::tree::{Entry, Mark, Node, Value, shorten};
 use super::{Assembly, INCLUDE_MAX_DEPTH, merge, over, remote};
 
-/// The sections that are taken over.
+/// The top-level sections that are imported.
 const SECTIONS: [&str; 5] = ["services", "volumes", "networks", "configs", "secrets"];
 
 /// One item of `include`.
@@ -24,7 +24,7 @@ struct Included {
     env_files: Vec<(String, Mark)>,
 }
 
-/// Values that are a string or a list of strings, each with its place.
+/// Reads a string or a list of strings, with source positions.
 fn one_or_many(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<(String, Mark)> {
     match field.node.value {
         Value::List(_) => cx.text_list(field).unwrap_or_default(),
@@ -33,7 +33,7 @@ fn one_or_many(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<(String, Mark)> {
 }
 
 impl Assembly<'_, '_> {
-    /// Takes over what a document includes. `including`: the files on the way to it.
+    /// Resolves a document's `include`. `including`: the chain of including files, for cycle detection.
     pub(super) fn include(&mut self, root: &mut Node, including: &mut Vec<PathBuf>) {
         let Value::Map(top) = &mut root.value else { return };
         let Some(index) = top.iter().position(|e| e.key == "include") else { return };
@@ -71,7 +71,7 @@ impl Assembly<'_, '_> {
         Some(Included { at, paths: one_or_many(self.cx, &path), project_directory, env_files })
     }
 
-    /// The files of one item, merged and resolved.
+    /// Loads, resolves and merges the files of one `include` entry.
     fn model(&mut self, included: &Included, including: &mut Vec<PathBuf>) -> Option<Node> {
         let mut paths = Vec::new();
         for (written, at) in &included.paths {
@@ -113,14 +113,14 @@ impl Assembly<'_, '_> {
         whole
     }
 
-    /// The variables that the included files see: those of the including one over those of `env_file`, or of `.env` in their directory.
+    /// Variables for included files: those of `env_file` or their own `.env`, overridden by the including file's.
     fn environment(&mut self, included: &Included, dir: &Path) -> Option<Environment> {
         let outer = self.cx.env(included.at);
         if included.env_files.is_empty() {
             let path = dir.join(".env");
             return Some(self.with_dotenv(&self.shown(&path), &path, &outer));
         }
-        // Later files win over earlier ones and see their values; what is there before wins over all.
+        // Later env files can use and override earlier ones. The including file's variables override them all.
         let mut found = BTreeMap::new();
         for (written, at) in &included.env_files {
             let path = self.local(written, *at)?;
@@ -130,7 +130,7 @@ impl Assembly<'_, '_> {
         Some(over(&outer, found))
     }
 
-    /// A path of this machine.
+    /// Resolves a path in `include`, rejecting remote sources.
     fn local(&mut self, written: &str, at: Mark) -> Option<PathBuf> {
         if let Some(what) = remote(written) {
             let message = format!("`{}` is {what}: only files of this machine can be included", shorten(written));
@@ -174,14 +174,14 @@ impl Assembly<'_, '_> {
         top.finish(self.cx, keys::TOP);
     }
 
-    /// Whether two entries mean the same: the same words, and from the same directory where paths may stand in them.
+    /// Whether two definitions are equal and, as they may contain relative paths, come from the same directory.
     fn is_the_same(&self, a: &Entry, b: &Entry) -> bool {
         a.value.says_the_same_as(&b.value)
             && (a.value.value == Value::Null || self.cx.dir(a.value.at) == self.cx.dir(b.value.at))
     }
 }
 
-/// The entries of a section, which is made when it is absent. `None`: it is no map, which lowering refuses.
+/// A section's entries, creating the section if absent. `None` if it is not a map, which `lower` reports.
 fn section_of<'n>(root: &'n mut Node, section: &str, at: Mark) -> Option<&'n mut Vec<Entry>> {
     let Value::Map(top) = &mut root.value else { return None };
     let index = top.iter().position(|e| e.key == section).unwrap_or_else(|| {

@@ -1,14 +1,14 @@
-//! One document over another, by the rules of the Compose Specification, section 13: maps are merged, lists appended, other values
-//! replaced; commands are replaced; ports, mounts and files that mean the same place are one; `!reset` and `!override`.
+//! Merges Compose files (Compose Specification, section 13). Maps merge, lists append, scalars and commands are
+//! replaced. Ports, mounts, configs and secrets merge by identity. Handles `!reset` and `!override`.
 //!
-//! Never reads a file, never judges a value: what stays is lowered as if it had been written in one file. Called by `assemble`.
+//! Reads no files and validates no values. Called by `assemble`.
 
 use std::collections::BTreeMap;
 
 use super::super::lower::context::Context;
 use super::super::tree::{Entry, Mark, Merging, Node, Scalar, Value};
 
-/// A path of keys, the last one first.
+/// A key path, as a linked list from leaf to root.
 #[derive(Clone, Copy)]
 pub struct Path<'p> {
     key: &'p str,
@@ -16,17 +16,15 @@ pub struct Path<'p> {
 }
 
 impl<'p> Path<'p> {
-    /// The path of a key at the top.
     pub fn top(key: &'p str) -> Path<'p> {
         Path { key, above: None }
     }
 
-    /// The path of a key below this one.
     pub fn below(&'p self, key: &'p str) -> Path<'p> {
         Path { key, above: Some(self) }
     }
 
-    /// Its keys, the first one first.
+    /// The keys from root to leaf.
     pub fn keys(&self) -> Vec<&'p str> {
         let mut keys = self.above.map(Path::keys).unwrap_or_default();
         keys.push(self.key);
@@ -34,21 +32,21 @@ impl<'p> Path<'p> {
     }
 }
 
-/// How two values of one key become one.
+/// How two values of the same key are merged.
 enum Rule {
-    /// By their kind.
+    /// By YAML type: maps merge, lists append, scalars are replaced.
     Plain,
-    /// The later one stays.
+    /// The later value wins.
     Replace,
     /// A map, or a list of `NAME=VALUE`.
     Pairs,
-    /// A map, or a list of its keys; the value of a listed key.
+    /// A map, or a list of its keys. The function gives the implied value of a listed key.
     Names(fn(Mark) -> Node),
-    /// A map, or a string that is its first key.
+    /// A map, or a string as shorthand for the given key.
     Expanded(&'static str),
-    /// A list, or a single string; two items with the same key are one.
+    /// A list or a single string. An item replaces an earlier one for which the function returns the same key.
     Unique(fn(&Node) -> Option<String>),
-    /// Options belong to their driver.
+    /// Logging options merge only if the driver does not change.
     Logging,
 }
 
@@ -81,18 +79,18 @@ fn rule(path: &Path<'_>) -> Rule {
     }
 }
 
-/// A document over another.
+/// Merges the document `over` into `base`.
 pub fn documents(cx: &mut Context<'_>, base: Node, over: Node) -> Node {
     match (base.value, over.value) {
         (Value::Map(a), Value::Map(b)) => {
             Node { value: Value::Map(maps(cx, a, b, None)), ..Node::new(base.at, Value::Null) }
         }
-        // Documents are maps; what is not was refused.
+        // Not reached: documents that are not maps were rejected when parsed.
         (a, _) => Node::new(base.at, a),
     }
 }
 
-/// A value over the earlier value of the same key.
+/// Merges `over` into `base` by the rule for `path`.
 pub fn values(cx: &mut Context<'_>, base: Node, over: Node, path: &Path<'_>) -> Node {
     if over.merging == Merging::Override {
         return over;
@@ -113,7 +111,7 @@ pub fn values(cx: &mut Context<'_>, base: Node, over: Node, path: &Path<'_>) -> 
     }
 }
 
-/// A value in the one form that all others can be written in: `NAME=VALUE` and names as maps, one string as a list or under its key.
+/// Expands short syntax: lists of `NAME=VALUE` or of names become maps, a single string becomes a list or a map.
 pub fn long_form(node: Node, path: &Path<'_>) -> Node {
     match rule(path) {
         Rule::Pairs => expanded(node, pair),
@@ -136,7 +134,7 @@ fn plain(cx: &mut Context<'_>, base: Node, over: Node, path: &Path<'_>) -> Node 
         }
         (Value::Null | Value::Scalar(_), value @ (Value::Map(_) | Value::List(_)))
         | (Value::Null | Value::Scalar(_), value @ Value::Scalar(_)) => Node::new(over.at, value),
-        // A key without a value says nothing of the earlier one.
+        // A null leaves the earlier value unchanged.
         (value, Value::Null) => Node::new(base.at, value),
         (a, b) => {
             let (base, over) = (Node::new(base.at, a), Node::new(over.at, b));
@@ -154,7 +152,7 @@ fn plain(cx: &mut Context<'_>, base: Node, over: Node, path: &Path<'_>) -> Node 
     }
 }
 
-/// Keys of both; those of `over` win by the rule of each.
+/// Merges two maps key by key.
 fn maps(cx: &mut Context<'_>, mut base: Vec<Entry>, over: Vec<Entry>, path: Option<&Path<'_>>) -> Vec<Entry> {
     let mut places: BTreeMap<String, usize> = base.iter().enumerate().map(|(n, e)| (e.key.clone(), n)).collect();
     let mut gone = Vec::new();
@@ -190,7 +188,7 @@ fn maps(cx: &mut Context<'_>, mut base: Vec<Entry>, over: Vec<Entry>, path: Opti
     base
 }
 
-/// Whether nothing of an earlier value will be left.
+/// Whether `over` completely replaces the earlier value.
 fn stands_alone(over: &Node, path: &Path<'_>) -> bool {
     match rule(path) {
         Rule::Replace => true,
@@ -207,7 +205,7 @@ fn reset(cx: &mut Context<'_>, entry: &Entry, path: &Path<'_>, is_there: bool) {
     cx.understood(path, entry.at);
 }
 
-/// Takes away what is left of `!reset`: keys that no earlier file had.
+/// Removes the `!reset` entries left after merging, whose keys no earlier file had.
 pub fn settle(cx: &mut Context<'_>, node: &mut Node) {
     settle_below(cx, node, None);
 }
@@ -229,7 +227,7 @@ fn settle_below(cx: &mut Context<'_>, node: &mut Node, path: Option<&Path<'_>>) 
     }
 }
 
-/// A list as the map it stands for, unless one of its items cannot be an entry.
+/// Converts a list to the equivalent map. Returns it unchanged if an item cannot be converted.
 fn expanded(node: Node, entry: impl Fn(Node) -> Result<Entry, Node>) -> Node {
     let Value::List(items) = &node.value else { return node };
     let mut entries: Vec<Entry> = Vec::with_capacity(items.len());
@@ -256,7 +254,7 @@ fn pair(item: Node) -> Result<Entry, Node> {
     Ok(Entry { key, at: item.at, value: Node::new(item.at, value) })
 }
 
-/// What the short form of `depends_on` means.
+/// The long form of a short `depends_on` entry: `condition: service_started`.
 fn started(at: Mark) -> Node {
     let text = Scalar { text: "service_started".to_owned(), plain: false, substituted: false };
     let condition = Entry { key: "condition".to_owned(), at, value: Node::new(at, Value::Scalar(text)) };
@@ -274,7 +272,7 @@ fn in_list(node: Node) -> Node {
     Node { merging: node.merging, ..Node::new(node.at, Value::List(vec![node])) }
 }
 
-/// Both lists; an item that means the same place as an earlier one takes its place.
+/// Appends the list `over` to `base`; an item replaces an earlier one with the same `key`.
 fn unique(cx: &mut Context<'_>, base: Node, over: Node, path: &Path<'_>, key: fn(&Node) -> Option<String>) -> Node {
     let (Value::List(a), Value::List(b)) = (&base.value, &over.value) else { return plain(cx, base, over, path) };
     let (mut items, at) = (a.clone(), base.at);
@@ -308,7 +306,7 @@ fn text_of(node: &Node, key: &str) -> Option<String> {
     }
 }
 
-/// Address, published port, port inside and protocol.
+/// The merge key of a port: host address, published port, container port and protocol.
 fn port(item: &Node) -> Option<String> {
     let (ip, published, target, protocol) = match &item.value {
         Value::Scalar(scalar) => {
@@ -343,7 +341,7 @@ fn mount(item: &Node) -> Option<String> {
     Some(target.trim_end_matches('/').to_owned())
 }
 
-/// The path inside of a config or a secret.
+/// The merge key of a config or secret: its path in the container.
 fn file(item: &Node, directory: &str) -> Option<String> {
     let name = match &item.value {
         Value::Map(_) => text_of(item, "target").or_else(|| text_of(item, "source"))?,

@@ -1,6 +1,6 @@
-//! `profiles`: services that are only wanted when one of their profiles is active (Compose Specification, section 15).
+//! `profiles`: drops services that have profiles, none of them active (Compose Specification, section 15).
 //!
-//! Never touches services without profiles. What is left out is told once. Called by `assemble`.
+//! One notice lists the dropped services. Called by `assemble`.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use super::super::tree::{Entry, Mark, Node, Value, shorten};
 
 /// The variable with active profiles, separated by commas.
 const VARIABLE: &str = "COMPOSE_PROFILES";
-/// Services named in the notice of what is left out.
+/// Maximum number of names in the notice about skipped services.
 const SHOWN: usize = 8;
 
-/// Takes away the services whose profiles are not active. Returns all profiles there are.
+/// Removes the services without an active profile. Returns all profiles that the manifest mentions.
 pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSet<String> {
     let active = active(cx, asked);
     let mut known = BTreeSet::new();
@@ -38,13 +38,13 @@ pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSe
 }
 
 fn active(cx: &Context<'_>, asked: &[String]) -> BTreeSet<String> {
-    // As with Compose, the variable is what counts when the command line says nothing.
+    // As in Compose, the variable applies only if there is no `--profile`.
     let variable = if asked.is_empty() { cx.variable(Mark::default(), VARIABLE) } else { None };
     let words = asked.iter().chain(&variable).flat_map(|profiles| profiles.split(','));
     words.map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// The profiles of a service. The key is taken away: lowering has no use for it.
+/// Removes a service's `profiles` key and returns its values.
 fn taken(cx: &mut Context<'_>, entry: &mut Entry) -> Vec<String> {
     let Value::Map(keys) = &mut entry.value.value else { return Vec::new() };
     let Some(index) = keys.iter().position(|e| e.key == "profiles") else { return Vec::new() };

@@ -1,7 +1,6 @@
-//! What stands at the places that something is said about: paths of keys, of their values and of items.
+//! Maps the source positions of errors and notices to key paths.
 //!
-//! A manifest may have a hundred thousand values and something to say about five of them: only for those are paths kept.
-//! Never decides what a problem is about. Called by `check`.
+//! Stores paths only for the requested positions, as a manifest may have 100,000 values. Called by `check`.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +9,7 @@ use super::{Place, SECTIONS};
 
 #[derive(Default)]
 pub(super) struct KeyPlaces {
-    /// For each place that is asked for: the last place up to it, but after the one asked for before, where anything
-    /// stands, and what does.
+    /// For each requested position: the last node position up to it, and after the previous request, with its paths.
     asked: BTreeMap<Place, Option<(Place, Vec<String>)>>,
 }
 
@@ -22,12 +20,11 @@ impl KeyPlaces {
         KeyPlaces { asked: places.map(|place| (place, None)).collect() }
     }
 
-    /// No place is asked for.
     pub(super) fn is_empty(&self) -> bool {
         self.asked.is_empty()
     }
 
-    /// Something stands at a place.
+    /// Records that the node with this `path` starts at `at`.
     pub(super) fn stands(&mut self, at: Place, path: &str) {
         let Some((_, found)) = self.asked.range_mut(at..).next() else { return };
         match found {
@@ -41,7 +38,7 @@ impl KeyPlaces {
         }
     }
 
-    /// Notes all that stands below a node; `path` is its own.
+    /// Records all descendants of `node`, whose own path is `path`.
     pub(super) fn walk(&mut self, node: &Node, path: &mut String, place: &dyn Fn(Mark) -> Place) {
         let length = path.len();
         match &node.value {
@@ -52,7 +49,7 @@ impl KeyPlaces {
                     push_short(path, &entry.key);
                     self.stands(place(entry.at), path);
                     let is_extension = entry.key.starts_with("x-") && entry.key != "x-wherry";
-                    // Nothing reads it but the anchors in it, and what they give is judged where it is given.
+                    // Skip `x-` extensions: they matter only as anchors, which are checked where they are used.
                     if !is_extension || is_section {
                         self.value(&entry.value, path, place);
                     }
@@ -71,7 +68,7 @@ impl KeyPlaces {
         }
     }
 
-    /// The value of a key. A block begins where its first key does: what is said there is about that key.
+    /// Records a key's value. A block map starts at its first key, and that position is left to the key.
     fn value(&mut self, value: &Node, path: &mut String, place: &dyn Fn(Mark) -> Place) {
         let first = match &value.value {
             Value::Map(entries) => entries.first().map(|e| e.at),
@@ -83,7 +80,7 @@ impl KeyPlaces {
         self.walk(value, path, place);
     }
 
-    /// Exactly there.
+    /// The paths that start exactly at `place`.
     pub(super) fn at(&self, place: Place) -> &[String] {
         match self.asked.get(&place) {
             Some(Some((at, paths))) if *at == place => paths,
@@ -91,7 +88,7 @@ impl KeyPlaces {
         }
     }
 
-    /// There, or if nothing is, at the nearest place before it in the same file.
+    /// The paths at `place`, or else at the nearest earlier position in the same file.
     pub(super) fn near(&self, place: Place) -> &[String] {
         match self.asked.range(..=place).rev().find_map(|(_, found)| found.as_ref()) {
             Some((at, paths)) if at.0 == place.0 => paths,

@@ -1,6 +1,6 @@
-//! What must hold between services: no port twice, no circle of waiting, no name twice; and the defaults that depend on others.
+//! Checks across services (duplicate ports and names, dependency cycles), and defaults that depend on other services.
 //!
-//! Never looks at the tree. Called by `lower` once all services are there.
+//! Works on converted services, not on YAML. Called by `lower`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use super::super::tree::Mark;
 use super::context::Context;
 use super::model::Service;
 
-/// Services shown of a circle of dependencies; of a larger one the middle is left out.
+/// Maximum services shown of a dependency cycle; the middle of a longer one is elided.
 const CIRCLE_SHOWN: usize = 12;
 
 /// Runs all checks over the services in the order of the file.
@@ -25,7 +25,7 @@ pub fn check(cx: &mut Context<'_>, services: &mut [Service]) {
     restarts(cx, services);
 }
 
-/// Names are asked for in any letters: two that differ only in capitals are one.
+/// Rejects service names that differ only in case, since DNS is case-insensitive.
 fn names(cx: &mut Context<'_>, services: &[Service]) {
     let mut taken: BTreeMap<String, &ServiceName> = BTreeMap::new();
     for service in services {
@@ -56,7 +56,7 @@ fn ports(cx: &mut Context<'_>, services: &[Service]) {
     }
 }
 
-/// Whether a connection could be meant for both: no address is every address, 0.0.0.0 every one of IPv4, `::` every one of IPv6.
+/// Whether two bind addresses conflict. `None` covers all addresses, 0.0.0.0 all of IPv4, `::` all of IPv6.
 fn overlaps(a: Option<IpAddr>, b: Option<IpAddr>) -> bool {
     let (Some(a), Some(b)) = (a, b) else { return true };
     a == b || (a.is_ipv4() == b.is_ipv4() && (a.is_unspecified() || b.is_unspecified()))
@@ -97,7 +97,7 @@ fn container_names(cx: &mut Context<'_>, services: &[Service]) {
     }
 }
 
-/// Depth first over the dependencies, without recursion: the first circle found through each service is reported once.
+/// Reports `depends_on` cycles, each once, using an iterative depth-first search.
 fn cycles(cx: &mut Context<'_>, services: &[Service]) {
     let by_name: BTreeMap<&ServiceName, &Service> = services.iter().map(|s| (&s.name, s)).collect();
     let mut done: BTreeMap<&ServiceName, bool> = BTreeMap::new();
@@ -143,7 +143,7 @@ fn circle<'s>(cx: &mut Context<'_>, path: impl Iterator<Item = &'s ServiceName>,
     );
 }
 
-/// Conditions that can never be met, and the restart policy of services that others wait for to complete.
+/// Rejects `depends_on` conditions that can never be met. A service whose completion is awaited defaults to run once.
 fn waits(cx: &mut Context<'_>, services: &mut [Service]) {
     let mut completed: BTreeSet<ServiceName> = BTreeSet::new();
     let by_name: BTreeMap<&ServiceName, &Service> = services.iter().map(|s| (&s.name, s)).collect();
@@ -180,7 +180,7 @@ fn waits(cx: &mut Context<'_>, services: &mut [Service]) {
     }
 }
 
-/// What the others do when they end, where nothing is written.
+/// Gives the remaining services without `restart` the default policy: restart unless they exit with 0.
 fn restarts(cx: &mut Context<'_>, services: &mut [Service]) {
     let mut silent: Vec<&mut Service> = services.iter_mut().filter(|s| s.restart_at.is_none()).collect();
     silent.iter_mut().for_each(|s| s.spec.restart = RestartPolicy::UnlessComplete {});

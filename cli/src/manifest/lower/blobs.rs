@@ -17,7 +17,6 @@ use super::model::{Origin, Origins, Service};
 use super::volumes::{check_target, comparable};
 use super::{Declared, check_key, keys};
 
-/// The configs or secrets declared at the top level.
 pub fn declared(cx: &mut Context<'_>, section: Option<&Field<'_>>, kind: BlobKind) -> Origins {
     let mut origins = BTreeMap::new();
     let Some(entries) = section.and_then(|field| cx.map(field)) else { return origins };
@@ -54,7 +53,7 @@ fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(Or
         cx.problem(f.at, message, &format!("write {wanted} instead"));
     }
     is_said |= kind == BlobKind::Secret && keys.has("content");
-    // A key without a value says nothing.
+    // A null value counts as an absent key.
     let is_null = |f: &Field<'_>| f.node.value == Value::Null;
     if let Some(f) = keys.take("file") {
         is_said |= !is_null(&f);
@@ -77,7 +76,7 @@ fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(Or
     found.pop()
 }
 
-/// The files a service gets, configs first. No two at the same path, none where a volume is mounted.
+/// A service's config and secret mounts, configs first. Rejects a target that another file or a volume uses.
 pub fn files(
     cx: &mut Context<'_>,
     service: &mut Fields<'_>,
@@ -103,12 +102,10 @@ pub fn files(
     files
 }
 
-/// Permission bits of configs and secrets that do not say: whoever runs in the container may read them. Which user an image
-/// has cannot be known here. Compose Specification, section 05.
+/// Configs and secrets are world-readable by default (Compose Specification, 05): the image's user is unknown here.
 const DEFAULT_MODE: u32 = 0o444;
 
-/// Whose a file is when it does not say: its reader's. A user by name, or the image's own, cannot be known here: then it is
-/// root's, as in Compose.
+/// Default owner of a config or secret: the service's `user` if it is numeric, otherwise root, as in Compose.
 fn numeric_owner(user: Option<&str>) -> (u32, u32) {
     let (uid, gid) = user.map_or(("", None), |u| u.split_once(':').map_or((u, None), |(u, g)| (u, Some(g))));
     match (uid.parse(), gid.map(str::parse)) {
@@ -193,7 +190,7 @@ fn id(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u32> {
     u32::try_from(cx.whole(field, 0, i64::from(u32::MAX))?).ok()
 }
 
-/// The contents that services use. What no service uses is not read.
+/// Reads the configs and secrets that services use. Unused ones are not read.
 pub fn contents(cx: &mut Context<'_>, services: &[Service], origins: &Origins) -> Vec<Blob> {
     let used: BTreeSet<(BlobKind, String)> = services
         .iter()
@@ -216,7 +213,7 @@ fn too_large(cx: &mut Context<'_>, kind: BlobKind, name: &str, at: Mark, size: S
     cx.problem(at, message, "put large files into the image or on a volume");
 }
 
-/// What programs may stumble over in a file, which they get byte by byte.
+/// A warning about content that often breaks programs: an empty file, CRLF, a BOM, a newline after a password.
 fn surprise(kind: BlobKind, bytes: &[u8]) -> Option<String> {
     if bytes.is_empty() {
         return Some("is empty".into());
@@ -234,7 +231,7 @@ fn surprise(kind: BlobKind, bytes: &[u8]) -> Option<String> {
         _ => {}
     }
     let word = bytes.trim_ascii_end();
-    // A password is a line, a key file has several and ends as it should.
+    // A trailing newline is suspect in a one-line secret (a password), but normal in a multi-line key file.
     let is_word = kind == BlobKind::Secret && !word.contains(&b'\n') && !word.contains(&0);
     match &bytes[word.len()..] {
         b"\n" if is_word => found.push("ends with a line end"),

@@ -13,7 +13,7 @@ use super::super::tree::{Mark, Value, shorten};
 use super::context::{Context, Field, Fields};
 use super::{Declared, blobs, images, kernel, keys, naming};
 
-/// Beginnings of what the engine fetches itself.
+/// Prefixes of remote build contexts, which Docker fetches itself.
 const REMOTE: [&str; 6] = ["http://", "https://", "git://", "ssh://", "git@", "github.com/"];
 
 /// Lowers `build` of a service whose image is to be called `tag`.
@@ -94,7 +94,7 @@ fn args(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, String>
     args
 }
 
-/// One platform. Of several, as for a registry, this machine needs its own only.
+/// The build platform. With several, as for a multi-arch image, returns `None`: only the local one is needed.
 fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     let items = cx.list(field)?;
     let platforms: Vec<String> = items.iter().filter_map(|item| images::platform(cx, item)).collect();
@@ -106,7 +106,7 @@ fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     platforms.into_iter().next()
 }
 
-/// Directories, images and repositories by name.
+/// Parses `additional_contexts`: directories, images and repositories by name.
 fn contexts(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, BuildContext> {
     let mut contexts = BTreeMap::new();
     for (name, value, at) in cx.pairs(field) {
@@ -164,7 +164,7 @@ fn entitlements(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeSet<String>
     all
 }
 
-/// Contents that steps may read, by the id that `RUN --mount=type=secret` names.
+/// Reads the build's secrets, keyed by the id used in `RUN --mount=type=secret`.
 fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> BTreeMap<String, BuildSecret> {
     let mut secrets = BTreeMap::new();
     for item in cx.list(field).unwrap_or_default() {
@@ -197,7 +197,7 @@ fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> 
     secrets
 }
 
-/// Sockets of SSH agents; `default` is the one of the shell.
+/// Parses `build.ssh` into SSH agent sockets by id. An id without a path uses `SSH_AUTH_SOCK`.
 fn ssh(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, PathBuf> {
     const SOCKET: &str = "SSH_AUTH_SOCK";
     let mut agents = BTreeMap::new();
@@ -229,7 +229,7 @@ fn tags(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
     tags
 }
 
-/// Caches change how long a build takes, never the image: what the engine cannot use is left out and said.
+/// Parses `cache_from` and `cache_to`. Unsupported types are skipped with a notice, as caches only affect speed.
 fn cache(cx: &mut Context<'_>, keys: &mut Fields<'_>, build: &mut BuildSpec) {
     build.inline_cache =
         build.args.get("BUILDKIT_INLINE_CACHE").is_some_and(|value| matches!(value.as_str(), "1" | "true"));

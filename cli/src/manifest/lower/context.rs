@@ -1,6 +1,6 @@
-//! What all rules of lowering share: files, variables, problems and notices. Typed values are taken in `values`.
+//! State shared while a manifest is converted to a spec: its files, variables, errors and notices.
 //!
-//! Never knows a key of Compose. Used by every file of `lower`.
+//! Knows no Compose keys. Used throughout `lower`; the typed accessors are in `values`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,23 +14,23 @@ use super::super::problem::{Notice, Notices, PROBLEMS_JUDGED, PROBLEMS_KEPT, Pro
 use super::super::suggest::nearest;
 use super::super::tree::{Fault, Mark};
 
-/// The variables that a file sees: the process environment over the `.env` file, or `env_file` of an include.
+/// A file's interpolation variables: `.env` or an include's `env_file`, overridden by the process environment.
 pub type Environment = Arc<BTreeMap<String, String>>;
 
 /// A file of the manifest.
 #[derive(Debug, Clone)]
 pub struct Origin {
-    /// As the user would name it.
+    /// The file name for messages.
     pub name: Arc<str>,
-    /// What its relative paths are relative to, absolute.
+    /// The absolute directory against which the file's relative paths are resolved.
     pub dir: PathBuf,
     pub env: Environment,
 }
 
-/// Where lowering gets its outside from and puts what it has to say.
+/// Provides files and variables to the conversion, and collects its errors and notices.
 pub struct Context<'a> {
     pub sources: &'a dyn Sources,
-    /// Services whose profiles are not active, with these.
+    /// Services skipped for lack of an active profile, each with its profiles.
     pub left_out: BTreeMap<String, Vec<String>>,
     origins: Vec<Origin>,
     problems: BTreeSet<(u16, Problem)>,
@@ -41,11 +41,11 @@ pub struct Context<'a> {
     silenced: BTreeSet<Mark>,
     pub notices: Notices,
     pub(super) record: Rc<Record>,
-    /// Keys of earlier files that later files replace: path, place, place of the later one.
+    /// Keys overridden by a later file: path, position, and position of the override.
     pub replaced: Vec<(String, Mark, Mark)>,
 }
 
-/// The rank of what stands in no file of the manifest: after all that does.
+/// Sort rank for messages about other files, such as env files: after all manifest files.
 const ELSEWHERE: u16 = u16::MAX;
 
 impl<'a> Context<'a> {
@@ -66,65 +66,64 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Records every key and keeps many problems: for a verdict of every key.
+    /// Switches to `ctl check` mode: records every key and raises the error limit.
     pub fn judge_all(&mut self) {
         self.problems_kept = PROBLEMS_JUDGED;
         self.judges_all = true;
         self.record.keep(true);
     }
 
-    /// Whether a verdict of every key is wanted.
+    /// Whether this is `ctl check` mode.
     pub fn judges_all(&self) -> bool {
         self.judges_all
     }
 
-    /// Whether there are more problems than are kept.
+    /// Whether errors were dropped because the limit was reached.
     pub fn has_left_out(&self) -> bool {
         self.problems_left_out > 0
     }
 
-    /// Takes one more file and returns its number for marks.
+    /// Registers a file and returns its index for `Mark::file`.
     pub fn add(&mut self, origin: Origin) -> u16 {
         self.origins.push(origin);
         u16::try_from(self.origins.len() - 1).unwrap_or(ELSEWHERE)
     }
 
-    /// Gives all files so far other variables: those of the project's name among them.
+    /// Replaces the variables of all files registered so far, to add `COMPOSE_PROJECT_NAME`.
     pub fn set_env(&mut self, env: &Environment) {
         self.origins.iter_mut().for_each(|origin| origin.env = env.clone());
     }
 
-    /// How many files there are.
     pub fn files(&self) -> usize {
         self.origins.len()
     }
 
-    /// The names of the files by their number.
+    /// The file names, indexed by `Mark::file`.
     pub fn names(&self) -> Vec<Arc<str>> {
         self.origins.iter().map(|origin| origin.name.clone()).collect()
     }
 
-    /// The file in which a place is.
+    /// The file that contains `at`.
     pub fn origin(&self, at: Mark) -> Option<&Origin> {
         self.origins.get(usize::from(at.file))
     }
 
-    /// The directory that paths at this place are relative to.
+    /// The base directory for relative paths in the file that contains `at`.
     pub fn dir(&self, at: Mark) -> &Path {
         self.origin(at).map_or(Path::new("/"), |origin| &origin.dir)
     }
 
-    /// The variables that are seen at this place.
+    /// The variables visible to the file that contains `at`.
     pub fn env(&self, at: Mark) -> Environment {
         self.origin(at).map(|origin| origin.env.clone()).unwrap_or_default()
     }
 
-    /// The value of a variable at this place.
+    /// Looks up a variable as the file that contains `at` sees it.
     pub fn variable(&self, at: Mark, name: &str) -> Option<String> {
         self.origin(at)?.env.get(name).cloned()
     }
 
-    /// Another place, in words for a message that is about `at`: `on line 3` or `in base.yaml:3:5`.
+    /// Describes the position `other` in a message located at `at`: `on line 3` or `in base.yaml:3:5`.
     pub fn elsewhere(&self, other: Mark, at: Mark) -> String {
         match self.origin(other) {
             Some(origin) if other.file != at.file => format!("in {}:{}:{}", origin.name, other.line, other.col),
@@ -132,12 +131,12 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Notes that a key was understood which lowering will not see.
+    /// Records, for `ctl check`, a key that is consumed before `lower` runs, such as `extends`.
     pub fn understood(&mut self, path: impl Into<String>, at: Mark) {
         self.record.note(|| path.into(), at);
     }
 
-    /// The keys that stand in the manifest, with their places; empties it.
+    /// Takes the recorded key paths and their positions.
     pub fn take_record(&mut self) -> Vec<(String, Mark)> {
         self.record.take()
     }
@@ -151,12 +150,11 @@ impl<'a> Context<'a> {
         self.origin(at).map(|origin| origin.name.clone()).unwrap_or_default()
     }
 
-    /// Lets further problems of a value pass in silence: what is wrong with it is said, and its text is not what it will be.
+    /// Suppresses follow-up errors at a value whose first error has been reported.
     pub fn silence(&mut self, value: Mark) {
         self.silenced.insert(value);
     }
 
-    /// A problem in the manifest.
     pub fn problem(&mut self, at: Mark, message: impl Into<String>, hint: &str) {
         if self.silenced.contains(&at) {
             return;
@@ -165,7 +163,7 @@ impl<'a> Context<'a> {
         self.add_problem(at.file, &file, at, message, hint);
     }
 
-    /// A problem in a file that is no part of the manifest.
+    /// Reports an error in a file other than a Compose file, such as an env file.
     pub fn problem_in(&mut self, file: &str, at: Mark, message: impl Into<String>, hint: &str) {
         self.add_problem(ELSEWHERE, file, at, message, hint);
     }
@@ -179,28 +177,28 @@ impl<'a> Context<'a> {
         self.problems.insert((rank, problem));
     }
 
-    /// One more problem that is only counted. Which keys stand in the manifest is of no use from then on.
+    /// Counts an error beyond the limit, and stops recording keys, since per-key verdicts are now unreliable.
     pub(super) fn leave_out(&mut self) {
         self.problems_left_out += 1;
         self.record.keep(false);
     }
 
-    /// A problem already in words.
+    /// Reports a `Fault` as an error.
     pub fn fault(&mut self, fault: Fault) {
         self.problem(fault.at, fault.message, fault.hint.as_deref().unwrap_or_default());
     }
 
-    /// A key that means something else than in Compose, or nothing.
+    /// Warns that a key works differently than in Compose, or has no effect.
     pub fn notice(&mut self, at: Mark, text: impl Into<String>) {
         self.say(at, text.into(), true);
     }
 
-    /// Something worth knowing of what is honoured.
+    /// Adds an informational note about a key that is supported.
     pub fn remark(&mut self, at: Mark, text: impl Into<String>) {
         self.say(at, text.into(), false);
     }
 
-    /// Something worth knowing of a file that is no part of the manifest.
+    /// Adds an informational note about a file other than a Compose file.
     pub fn remark_in(&mut self, file: &str, at: Mark, text: String) {
         let notice = Notice { file: file.into(), line: at.line, col: at.col, text, translates: false };
         self.notices.add(ELSEWHERE, notice);
@@ -211,7 +209,7 @@ impl<'a> Context<'a> {
         self.notices.add(at.file, Notice { file, line: at.line, col: at.col, text, translates });
     }
 
-    /// All problems and all notices, sorted by place.
+    /// All errors and notices, sorted by position.
     pub fn finish(self) -> (Vec<Problem>, Vec<Notice>) {
         let name = self.name(Mark::default());
         let notices = if self.judges_all { self.notices.each() } else { self.notices.summary() };
@@ -226,17 +224,16 @@ impl<'a> Context<'a> {
         (problems, notices)
     }
 
-    /// What was probably meant; silent when so much is wrong that nobody will read it.
+    /// A "did you mean" suggestion. Skipped once there are more errors than anyone will read.
     pub fn suggest<'w>(&self, word: &str, known: impl IntoIterator<Item = &'w str>) -> Option<&'w str> {
         if self.problems.len() >= PROBLEMS_KEPT { None } else { nearest(word, known) }
     }
 
-    /// Whether anything is wrong so far.
     pub fn has_problems(&self) -> bool {
         !self.problems.is_empty()
     }
 
-    /// Whether further problems are only counted.
+    /// Whether the error limit is reached, so that further errors are only counted.
     pub fn is_full(&self) -> bool {
         self.problems.len() >= self.problems_kept
     }

@@ -11,7 +11,7 @@ use super::super::tree::{Mark, Value, shorten};
 use super::context::{Context, Field, Fields};
 use super::{Declared, keys};
 
-/// What a service waits for, each with its place.
+/// A service's dependencies, with their source positions.
 pub fn depends_on(
     cx: &mut Context<'_>,
     service: &mut Fields<'_>,
@@ -32,7 +32,7 @@ pub fn depends_on(
     for (name, at, dependency) in written {
         let Some(dependency) = dependency else { continue };
         if declared.services.contains(name.as_str()) {
-            // A name that is declared but not valid is a problem where it is declared.
+            // An invalid service name has already been reported at its declaration.
             let Ok(name) = name.parse::<ServiceName>() else { continue };
             if let Some((_, first)) = found.insert(name.clone(), (dependency, at)) {
                 let message = format!(

@@ -1,6 +1,6 @@
-//! `deploy` and `scale`: how many, with which limits, with what set aside (Compose Deploy Specification).
+//! `deploy` and `scale`: replicas, resource limits and reservations (Compose Deploy Specification).
 //!
-//! Never places anything. Called by `service`.
+//! Called by `service`.
 
 use std::collections::BTreeMap;
 
@@ -16,26 +16,23 @@ use super::{devices, keys, placement, restart};
 /// Docker refuses a container with less memory.
 pub const MEMORY_MIN_BYTES: u64 = 6 << 20;
 
-/// What `deploy` and `scale` say.
+/// The parsed `deploy` and `scale` keys.
 #[derive(Debug, Default)]
 pub struct Deploy {
     pub replicas: u32,
-    /// So many, or one on each node.
     pub mode: ServiceMode,
     pub limits: Limits,
-    /// What is set aside.
     pub reservations: Reservations,
-    /// Devices that a driver of the engine chooses.
+    /// Devices allocated by a Docker device driver, such as GPUs.
     pub devices: Vec<DeviceRequest>,
     pub placement: PlacementSpec,
-    /// The labels of the service itself.
+    /// Labels of the service, not of its containers.
     pub labels: BTreeMap<String, String>,
-    /// What `restart_policy` says, and where.
+    /// `restart_policy` and its source position.
     pub restart: Option<(RestartPolicy, Mark)>,
     pub updates: Updates,
 }
 
-/// Lowers both keys of a service.
 pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
     let mut deploy = Deploy { replicas: 1, ..Deploy::default() };
     let scale = service.take("scale");
@@ -95,7 +92,7 @@ fn mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> ServiceMode {
     ServiceMode::Replicated
 }
 
-/// Names answer the addresses of all ready tasks: Compose's `dnsrr`.
+/// Checks `endpoint_mode`. Service names always resolve to all ready tasks (`dnsrr`); there is no virtual IP.
 fn endpoint_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
     let Some(field) = keys.take("endpoint_mode") else { return };
     match cx.text(&field) {
@@ -145,7 +142,7 @@ fn resources(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) {
     keys.finish(cx, &[]);
 }
 
-/// Processors, in thousandths.
+/// Parses a CPU count into millicores.
 pub fn cpus(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u64> {
     cx.word(field, "a number of processors", |s| words::cpu_millis(&s.text))
 }
@@ -161,7 +158,7 @@ pub fn memory(cx: &mut Context<'_>, field: &Field<'_>, min: u64) -> Option<u64> 
     Some(bytes)
 }
 
-/// Processes and threads; -1 is Docker's word for no limit.
+/// Parses a limit on processes and threads; 0 and -1 mean unlimited.
 pub fn pids(cx: &mut Context<'_>, field: &Field<'_>) -> Option<i64> {
     let pids = cx.whole(field, -1, i64::from(u32::MAX))?;
     (pids > 0).then_some(pids)

@@ -1,7 +1,6 @@
-//! Devices of the host: those that a container gets by their path, and those that a driver of the engine chooses for it
-//! (`gpus`, `deploy.resources.reservations.devices`, the Container Device Interface).
+//! Host devices, by path or through a Docker device driver (`gpus`, `deploy.resources.reservations.devices`, CDI).
 //!
-//! Never asks whether a node has them. Called by `isolation` and `deploy`.
+//! Does not check that a node has them. Called by `isolation` and `deploy`.
 
 use proto::spec::{Device, DeviceRequest};
 
@@ -11,7 +10,7 @@ use super::context::{Context, Field, Fields};
 
 /// The driver of devices with a name such as `nvidia.com/gpu=all`.
 const CDI: &str = "cdi";
-/// What the engine calls a GPU.
+/// Docker's device capability for GPUs.
 const GPU: &str = "gpu";
 
 /// `devices`: by path, and by a name of the Container Device Interface.
@@ -138,13 +137,12 @@ fn request(cx: &mut Context<'_>, item: &Field<'_>) -> Option<DeviceRequest> {
     Some(request)
 }
 
-/// Names or numbers.
 fn words_of(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
     let items = cx.list(field).unwrap_or_default();
     items.iter().filter_map(|item| cx.scalar(item, "a name or a number").map(|s| s.text.clone())).collect()
 }
 
-/// Names with values; a name alone has an empty one.
+/// Parses driver options. A name without a value gets an empty string.
 pub fn options(cx: &mut Context<'_>, field: &Field<'_>) -> std::collections::BTreeMap<String, String> {
     cx.pairs(field).into_iter().map(|(name, value, _)| (name, value.unwrap_or_default())).collect()
 }

@@ -1,6 +1,6 @@
-//! `environment` over `env_file`, `labels` over `label_file` (Compose Specification, section 05).
+//! Merges `env_file` with `environment`, and `label_file` with `labels` (Compose Specification, section 05).
 //!
-//! Never puts a value into a message. Called by `service`.
+//! Values never appear in messages. Called by `service`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -12,11 +12,11 @@ use super::super::tree::{Mark, Value, shorten};
 use super::super::{ReadError, dotenv};
 use super::context::{Context, Field, Fields};
 
-/// Variables by name; `None`: without a value here.
+/// Variables by name; `None` if listed without a value and not set in ctl's environment.
 pub type Written = BTreeMap<String, Option<String>>;
 
-/// The variables of a service: env files in order, then `environment`, whose values the files see. A name without a value takes the one
-/// of the environment of ctl.
+/// A service's variables: the env files in order, overridden by `environment`, whose values the files may reference. A
+/// name without a value takes it from ctl's environment.
 pub fn resolved(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Written {
     let files = keys.take("env_file").map(|f| env_files(cx, &f)).unwrap_or_default();
     let own = keys.take("environment").map(|f| written(cx, &f)).unwrap_or_default();
@@ -30,7 +30,7 @@ pub fn resolved(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Written {
     variables
 }
 
-/// The variables that a service gets, and those of its image that it does not get: Compose takes them away.
+/// The variables to set, and the names without any value, which are unset even if the image has them, as in Compose.
 pub fn environment(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> (BTreeMap<String, String>, BTreeSet<String>) {
     let mut variables = resolved(cx, keys);
     let unset = variables.extract_if(.., |_, value| value.is_none()).map(|(name, _)| name).collect();
@@ -138,7 +138,7 @@ fn named(cx: &mut Context<'_>, text: &str, at: Mark) -> Option<EnvFile> {
     }
 }
 
-/// The variables of a file, which sees those of ctl, then the service's `own`, then those of `earlier` files.
+/// Reads an env file. Interpolation looks in ctl's environment, then in the service's `own`, then in `earlier`.
 fn read(
     cx: &mut Context<'_>,
     key: &str,

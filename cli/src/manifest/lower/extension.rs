@@ -1,6 +1,4 @@
-//! `x-wherry` of a service: what Compose has no word for. Each part is lowered where it belongs.
-//!
-//! Called by `service`.
+//! Splits up a service's `x-wherry`, the settings that Compose lacks, for other modules to parse. Called by `service`.
 
 use super::context::{Context, Field, Fields};
 use super::keys;
@@ -10,7 +8,7 @@ pub struct Extension<'a> {
     pub health: Option<Field<'a>>,
     /// Time between leaving discovery and the stop signal.
     pub drain: Option<Field<'a>>,
-    /// More of how changes go.
+    /// Rollout settings in addition to `update_config`.
     pub update: Option<Field<'a>>,
 }
 

@@ -1,6 +1,6 @@
-//! A map of the tree taken key by key.
+//! Reads a YAML map key by key and tracks which keys were consumed, so that unknown ones can be rejected.
 //!
-//! Never knows a key of Compose. Used by every file of `lower`, by `context`'s name.
+//! Knows no Compose keys. Used throughout `lower`.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use super::super::tree::{Entry, Mark, Node, Value, shorten};
 
-/// Every key that stands in the manifest, asked for or refused: its path with its place. Empty unless it is to be kept.
+/// The path and position of every key seen in the manifest. Recorded only for `ctl check`.
 #[derive(Default)]
 pub struct Record {
     keys: RefCell<Vec<(String, Mark)>>,
@@ -16,7 +16,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// From now on keys are noted, or not.
+    /// Turns recording on or off.
     pub(super) fn keep(&self, is_kept: bool) {
         self.is_kept.set(is_kept);
     }
@@ -27,7 +27,6 @@ impl Record {
         }
     }
 
-    /// All that were noted; empties it.
     pub(super) fn take(&self) -> Vec<(String, Mark)> {
         self.keys.take()
     }
@@ -38,7 +37,7 @@ impl Record {
 pub struct Field<'a> {
     /// Such as `services.web.image`.
     pub path: String,
-    /// Where the key, or the item of a list, stands.
+    /// The position of the key or list item.
     pub at: Mark,
     pub node: &'a Node,
 }
@@ -48,17 +47,16 @@ pub struct Fields<'a> {
     pub path: String,
     pub at: Mark,
     pub(super) entries: &'a [Entry],
-    /// Where its keys are, made when the first is asked for of a map with more of them than any rule asks for.
+    /// A lookup index, built lazily for large maps.
     index: OnceCell<HashMap<&'a str, &'a Entry>>,
     pub(super) asked: Vec<&'static str>,
     pub(super) record: Rc<Record>,
 }
 
-/// Entries from which on a map has an index: above all keys that a rule asks for.
+/// Maps with this many entries get an index. More than the number of valid keys in any Compose map.
 const INDEXED_FROM: usize = 200;
 
 impl<'a> Fields<'a> {
-    /// The entries of a map.
     pub(super) fn of(field: &Field<'a>, entries: &'a [Entry], record: Rc<Record>) -> Fields<'a> {
         Fields { path: field.path.clone(), at: field.at, entries, index: OnceCell::new(), asked: Vec::new(), record }
     }
@@ -79,7 +77,7 @@ impl<'a> Fields<'a> {
         (entry.value.value != Value::Null).then_some(field)
     }
 
-    /// The value of a key whose empty text says as much as its absence, as with Compose: `platform: ${PLATFORM:-}`.
+    /// Like `take`, but treats an empty string as absent, as Compose does for `platform: ${PLATFORM:-}`.
     pub fn take_filled(&mut self, key: &'static str) -> Option<Field<'a>> {
         self.take(key).filter(|field| !matches!(&field.node.value, Value::Scalar(s) if s.text.is_empty()))
     }
@@ -89,7 +87,7 @@ impl<'a> Fields<'a> {
         self.entry(key).is_some()
     }
 
-    /// All entries, for maps whose keys are names: there a name that begins with `x-` is a name like any other.
+    /// All entries of a map of user-chosen names. Here an `x-` prefix has no special meaning.
     pub fn all(&self) -> impl Iterator<Item = (&'a str, Field<'a>)> {
         self.entries.iter().map(|e| (e.key.as_str(), self.field(e)))
     }

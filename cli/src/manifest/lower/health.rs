@@ -1,6 +1,4 @@
-//! `healthcheck`, and `x-wherry: health:` for the checks Compose has no word for.
-//!
-//! Never runs a check. Called by `service`.
+//! `healthcheck`, and `x-wherry.health` for HTTP and TCP checks, which Compose lacks. Called by `service`.
 
 use proto::spec::{HealthCheck, HealthSpec, Probe};
 
@@ -10,13 +8,12 @@ use super::context::{Context, Field, Fields};
 const INTERVAL_DEFAULT_MS: u64 = 30_000;
 const TIMEOUT_DEFAULT_MS: u64 = 30_000;
 const RETRIES_DEFAULT: u32 = 3;
-/// Ours; Docker's is 5 s. A service is found ready soon after it is.
+/// Shorter than Docker's 5 s, so that readiness is detected quickly.
 const START_INTERVAL_DEFAULT_MS: u64 = 1_000;
 const TIMES: [&str; 5] = ["interval", "timeout", "retries", "start_period", "start_interval"];
 const FORMS: &str = "write [\"CMD\", program, ...], [\"CMD-SHELL\", command] or [\"NONE\"]";
 
-/// How a service's health is judged. Both keys at once are refused.
-/// `own`: the field `health` of `x-wherry`.
+/// Parses `healthcheck` or `own`, which is `x-wherry.health`. Having both is an error.
 pub fn health(cx: &mut Context<'_>, service: &mut Fields<'_>, own: Option<Field<'_>>) -> HealthSpec {
     let compose = service.take("healthcheck");
     if let (Some(compose), Some(own)) = (&compose, &own) {
@@ -54,7 +51,7 @@ fn compose_check(cx: &mut Context<'_>, field: &Field<'_>) -> Option<HealthSpec> 
     })
 }
 
-/// Program and arguments; inner `None`: no check at all.
+/// Parses `healthcheck.test` into argv. `Some(None)` means `["NONE"]`.
 fn argv(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Option<Vec<String>>> {
     let shell = |command: &str| vec!["/bin/sh".to_owned(), "-c".to_owned(), command.to_owned()];
     if let Value::Scalar(_) = field.node.value {
@@ -138,7 +135,7 @@ fn port(cx: &mut Context<'_>, keys: &mut Fields<'_>, around: &Field<'_>) -> Opti
     u16::try_from(cx.whole(&field, 1, i64::from(u16::MAX))?).ok()
 }
 
-/// The times of a check around a probe. Zero means the default, as in Docker.
+/// Reads a check's intervals, timeout and retries. Zero means the default, as in Docker.
 fn check(cx: &mut Context<'_>, keys: &mut Fields<'_>, probe: Probe) -> HealthCheck {
     let mut time = |key, default| {
         let written: Option<u64> = keys.take(key).and_then(|f| cx.duration_ms(&f));

@@ -1,6 +1,4 @@
-//! `post_start` and `pre_stop`: commands run inside the container beside its own (Compose Specification, section 05).
-//!
-//! Called by `service`.
+//! The lifecycle hooks `post_start` and `pre_stop` (Compose Specification, section 05). Called by `service`.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +26,7 @@ fn hook(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Hook> {
     Some(hook)
 }
 
-/// What all kinds of hooks say. A command that is not there is empty.
+/// Reads the keys common to all hooks. A missing `command` gives an empty list.
 pub fn one(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Hook {
     Hook {
         command: keys.take("command").and_then(|f| cx.command(&f)).unwrap_or_default(),
@@ -41,7 +39,7 @@ pub fn one(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Hook {
     }
 }
 
-/// A name without a value takes the one of the environment of ctl.
+/// A hook's variables. A name without a value takes it from ctl's environment.
 fn environment(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, String> {
     let mut variables = BTreeMap::new();
     for (name, value, at) in cx.pairs(field) {

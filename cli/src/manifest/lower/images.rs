@@ -10,7 +10,7 @@ use super::super::words;
 use super::Declared;
 use super::context::{Context, Field, Fields};
 
-/// The image's name, and `build` if it is there. One that is only built is called `PROJECT-SERVICE`.
+/// The image name and the `build` field, if any. With `build` but no `image`, the name is `PROJECT-SERVICE`.
 pub fn image<'a>(
     cx: &mut Context<'_>,
     keys: &mut Fields<'a>,
@@ -36,13 +36,13 @@ pub fn image<'a>(
     (written.unwrap_or_else(made), build_field)
 }
 
-/// Does it look like the name of an image?
+/// A rough syntax check of an image reference.
 pub fn is_image(text: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
     text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(allowed)
 }
 
-/// `pull_policy`: a policy by age asks the registry at each apply, as `always` does.
+/// Parses `pull_policy`. Time-based policies such as `daily` are treated as `always`.
 pub fn pull_policy(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> PullPolicy {
     let is_built = keys.has("build");
     let after = keys.take("pull_refresh_after");

@@ -1,7 +1,6 @@
-//! How far a service's containers are kept apart from their host: privileges, capabilities, devices, namespaces (Compose
-//! Specification, section 05).
+//! Isolation settings: privileges, capabilities, devices and namespaces (Compose Specification, section 05).
 //!
-//! Never judges whether a node allows it: the node does. Called by `service`.
+//! Whether they are allowed is checked per node, not here. Called by `service`.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +12,7 @@ use super::super::tree::shorten;
 use super::context::{Context, Field, Fields};
 use super::devices::{self, is_permissions};
 
-/// Bytes of a seccomp profile: Docker's own has 12 000.
+/// Size limit of a seccomp profile. Docker's default profile has about 12 kB.
 const PROFILE_MAX_BYTES: usize = 64 << 10;
 
 /// The kernel's capabilities, without `CAP_`.
@@ -62,7 +61,6 @@ const CAPABILITIES: [&str; 42] = [
     "WAKE_ALARM",
 ];
 
-/// Lowers the keys of isolation.
 pub fn isolation(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Isolation {
     let (by_path, mut device_requests) = keys.take("devices").map(|f| devices::devices(cx, &f)).unwrap_or_default();
     device_requests.extend(devices::gpus(cx, keys));
@@ -114,7 +112,7 @@ fn capabilities(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeSet<String> {
     capabilities
 }
 
-/// Options in the one form `KEY=VALUE`; a seccomp profile is read here, because nodes do not have the file.
+/// Normalizes `security_opt` to `KEY=VALUE`. Inlines a seccomp profile, because nodes do not have the file.
 fn security_opt(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
     let items = cx.list(field).unwrap_or_default();
     items.iter().filter_map(|item| security_option(cx, item)).collect()
@@ -220,7 +218,7 @@ fn namespace(cx: &mut Context<'_>, field: &Field<'_>, choices: &[(&str, Namespac
     None
 }
 
-/// Whether there is no network. Sharing somebody else's is refused, each with its reason.
+/// Returns true for `network_mode: none`. Rejects sharing the network of the host or of another container.
 fn network_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> bool {
     let Some(field) = keys.take("network_mode") else { return false };
     if keys.has("networks") {

@@ -1,7 +1,6 @@
-//! What a service's containers get of the kernel: memory, processors, ulimits, sysctls, block devices (Compose
-//! Specification, section 05), and the short forms of `deploy.resources`.
+//! Kernel resource settings: memory, CPU, ulimits, sysctls and block I/O (Compose Specification, section 05).
 //!
-//! Never asks whether the node's kernel can do it: the engine says so when the container is made. Called by `service`.
+//! Docker checks kernel support when it creates the container. Called by `service`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use super::super::words;
 use super::context::{Context, Field, Fields};
 use super::deploy::{self, Deploy, MEMORY_MIN_BYTES};
 
-/// The limits of processes that the engine knows, by the kernel's names.
+/// The ulimit names that Docker accepts.
 const ULIMITS: [&str; 15] = [
     "core",
     "cpu",
@@ -31,7 +30,7 @@ const ULIMITS: [&str; 15] = [
     "stack",
 ];
 
-/// Lowers the kernel's keys; the short forms of `deploy.resources` go to `deploy`.
+/// Parses the kernel resource keys. Shorthands for `deploy.resources`, such as `cpus`, are stored in `deploy`.
 pub fn kernel(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) -> Kernel {
     let cpus_at = short_forms(cx, keys, deploy);
     Kernel {
@@ -44,8 +43,8 @@ pub fn kernel(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) 
     }
 }
 
-/// `cpus`, `mem_limit`, `mem_reservation` and `pids_limit` say what `deploy.resources` says; both may, if they agree.
-/// Returns the key by which processors are limited, if they are.
+/// Applies the shorthands for `deploy.resources`, such as `cpus` and `mem_limit`. If both forms are given, they must
+/// agree. Returns the key that sets a CPU limit, if any.
 fn short_forms(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) -> Option<String> {
     let below = "deploy.resources.limits";
     let mut cpus_at = deploy.limits.cpu_millis.map(|_| format!("{below}.cpus"));
@@ -69,7 +68,7 @@ fn short_forms(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy)
     cpus_at
 }
 
-/// 0 is Docker's word for no limit.
+/// In Docker, 0 means unlimited.
 fn is_zero(field: &Field<'_>) -> bool {
     matches!(&field.node.value, Value::Scalar(scalar) if scalar.text == "0")
 }
@@ -97,7 +96,7 @@ fn memory(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) -> M
     }
 }
 
-/// Set aside by placement, as `deploy.resources.reservations.memory` is, and the kernel's soft limit on top.
+/// `mem_reservation` is both a scheduling reservation and the kernel's soft memory limit.
 fn soft_limit(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) -> Option<u64> {
     if is_zero(field) {
         return None;
@@ -165,7 +164,7 @@ fn cpu(cx: &mut Context<'_>, keys: &mut Fields<'_>, cpus_at: Option<&str>) -> Cp
     }
 }
 
-/// Microseconds: a number of them, or a duration. 0 is Docker's word for its default.
+/// Parses a duration or a plain number of microseconds. 0 selects Docker's default.
 fn micros(cx: &mut Context<'_>, field: &Field<'_>, min: u64, max: u64) -> Option<u64> {
     let us = cx.word(field, "a duration, or a number of microseconds", |s| match words::whole::<u64>(&s.text) {
         Some(us) => Ok(us),
@@ -226,7 +225,7 @@ fn ulimit(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Ulimit> {
     Some(Ulimit { soft, hard })
 }
 
-/// A map or a list of names and values, all with a value.
+/// Parses a map or a `NAME=VALUE` list in which every name must have a value.
 fn parameters(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, String> {
     let mut parameters = BTreeMap::new();
     for (name, value, at) in cx.pairs(field) {

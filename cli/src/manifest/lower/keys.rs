@@ -1,8 +1,8 @@
-//! Keys that Compose knows and Wherry does not honour yet, each with what to do instead.
+//! Compose keys that Wherry does not support yet, each with a hint on what to do instead.
 //!
-//! A key leaves its table the day it is honoured. A test holds these tables against the Compose schema. Used by `Fields::finish`.
+//! A test checks these tables against the Compose schema. Used by `Fields::finish`.
 
-/// A key and its hint.
+/// Unsupported keys of one Compose map, as (key, hint).
 pub type NotYet = &'static [(&'static str, &'static str)];
 
 const MODELS: &str = "models are run by Docker Desktop, which nodes do not have: run one as a service of its own, such as `ollama/ollama`, and name it in `environment`";
@@ -20,40 +20,40 @@ pub const BUILD: NotYet = &[("isolation", "it is for Windows containers: remove 
 
 pub const DEPLOY: NotYet = &[];
 
-/// `deploy.resources.limits`.
+/// Unsupported keys in `deploy.resources.limits`.
 pub const LIMITS: NotYet = &[];
 
-/// `deploy.resources.reservations`.
+/// Unsupported keys in `deploy.resources.reservations`.
 pub const RESERVATIONS: NotYet = &[(
     "generic_resources",
     "nodes count processors and memory only: label those that have it (`ctl node label`), and name the label in `deploy.placement.constraints`",
 )];
 
-/// Long form of `depends_on`.
+/// Unsupported keys in the long form of `depends_on`.
 pub const DEPENDENCY: NotYet = &[];
 
-/// Long form of a service's `networks`.
+/// Unsupported keys in the long form of a service's `networks`.
 pub const SERVICE_NETWORK: NotYet = &[];
 
-/// Long form of a service's `volumes`.
+/// Unsupported keys in the long form of a service's `volumes`.
 pub const MOUNT: NotYet = &[];
-/// `bind` of a mount.
+/// Unsupported keys in a mount's `bind`.
 pub const MOUNT_BIND: NotYet = &[("recursive", "remove it")];
-/// `volume` of a mount.
+/// Unsupported keys in a mount's `volume`.
 pub const MOUNT_VOLUME: NotYet = &[];
 
-/// Top-level `volumes`.
+/// Unsupported keys in a top-level volume.
 pub const VOLUME: NotYet = &[];
-/// Top-level `networks`.
+/// Unsupported keys in a top-level network.
 pub const NETWORK: NotYet = &[];
-/// Top-level `configs`.
+/// Unsupported keys in a top-level config.
 pub const CONFIG: NotYet = &[("template_driver", "write the content out")];
-/// Top-level `secrets`.
+/// Unsupported keys in a top-level secret.
 pub const SECRET: NotYet = &[
     ("driver", "write `file` or `environment`"),
     ("driver_opts", "write `file` or `environment`"),
     ("template_driver", "write the content out"),
 ];
 
-/// `x-wherry` of a service.
+/// Unsupported keys in a service's `x-wherry`.
 pub const X_WHERRY: NotYet = &[("fence_lease", "remove it"), ("on_lost", "remove it")];

@@ -1,6 +1,6 @@
-//! Tree to typed project: one file per part of a service, one for what holds between services.
+//! Lowering: validates the merged YAML tree and converts it to a `ProjectSpec`, with one module per group of keys.
 //!
-//! Never touches a disk but through `Sources`. Called by `load`.
+//! Reads files only through `Sources`. Called by `load`.
 
 mod across;
 mod blobs;
@@ -44,10 +44,10 @@ use super::tree::{Mark, Node, Value, shorten};
 use context::{Context, Field, Fields};
 use model::{Declared, Service};
 
-/// A project and what belongs to it.
+/// The project spec, the contents of its configs and secrets, and the images to build.
 pub type Lowered = (ProjectSpec, Vec<Blob>, BTreeMap<ServiceName, BuildSpec>);
 
-/// Lowers a document. `None` only without a project's name; whether the result may be used, the context knows.
+/// Converts a document to a spec; `None` without a project name. The result is valid only if `cx` has no errors.
 pub fn lower(root: &Node, cx: &mut Context<'_>, project: Option<&ProjectName>) -> Option<Lowered> {
     let whole = Field { path: String::new(), at: root.at, node: root };
     let mut top = cx.map(&whole)?;
@@ -146,7 +146,7 @@ fn names_in<'a>(field: Option<&Field<'a>>) -> BTreeSet<&'a str> {
     }
 }
 
-/// `x-wherry` is ours: nothing in it may be overlooked, and at the top it has no meaning yet.
+/// Rejects any key in a top-level `x-wherry`: none is defined yet, and our own extension must not be ignored.
 fn refuse_extension(fields: &mut Fields<'_>, cx: &mut Context<'_>) {
     let Some(field) = fields.take("x-wherry") else { return };
     if let Some(inner) = cx.map(&field) {
@@ -154,7 +154,7 @@ fn refuse_extension(fields: &mut Fields<'_>, cx: &mut Context<'_>) {
     }
 }
 
-/// Names of volumes, networks, configs and secrets: Compose's characters.
+/// Checks that a volume, network, config or secret name uses only characters that Compose allows.
 fn check_key(cx: &mut Context<'_>, what: &str, name: &str, at: Mark) -> bool {
     let is_good = is_docker_name(name);
     if !is_good {
@@ -167,7 +167,7 @@ fn check_key(cx: &mut Context<'_>, what: &str, name: &str, at: Mark) -> bool {
     is_good
 }
 
-/// What Docker takes as a name of a container or a volume.
+/// Whether Docker accepts `name` for a container or volume.
 fn is_docker_name(name: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
     name.len() <= 128 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(allowed)

@@ -1,4 +1,4 @@
-//! What the files of this room hand to each other: the names of the top level, and a service before it is complete.
+//! Intermediate types shared within `lower`: the top-level declarations and partly converted services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,24 +12,23 @@ use super::super::tree::Mark;
 
 /// What the top level declares, for the services to refer to.
 pub struct Declared<'a> {
-    /// The project's name, when it has one.
     pub project: Option<&'a ProjectName>,
-    /// Names under `services:`, also of those that are wrong.
+    /// All names under `services:`, including invalid services.
     pub services: BTreeSet<&'a str>,
     pub volumes: BTreeSet<&'a str>,
     pub networks: BTreeSet<&'a str>,
     /// Names under `configs:` and `secrets:`.
     pub blobs: BTreeMap<BlobKind, BTreeSet<&'a str>>,
-    /// Where their contents come from.
+    /// The content source of each config and secret.
     pub origins: &'a Origins,
 }
 
-/// Where contents come from, by kind and name.
+/// The content source of each config and secret, by kind and name.
 pub type Origins = BTreeMap<(BlobKind, String), (Origin, Mark)>;
 
-/// Where a content comes from.
+/// Where a config or secret gets its content.
 pub enum Origin {
-    /// A file, as written.
+    /// A file path, as written in the manifest.
     File(String),
     Content(Zeroizing<String>),
     Variable(String),
@@ -39,25 +38,23 @@ pub enum Origin {
 pub struct Service {
     pub name: ServiceName,
     pub at: Mark,
-    /// It, without its ports and dependencies, which are filled in by `across`.
     pub spec: ServiceSpec,
-    /// How its image is made.
     pub build: Option<BuildSpec>,
-    /// Its published ports with their places.
+    /// Published ports with their source positions.
     pub ports: Vec<(PortSpec, Mark)>,
     /// Where each dependency is written.
     pub dependencies: BTreeMap<ServiceName, Mark>,
     pub restart_at: Option<Mark>,
     pub container_name_at: Option<Mark>,
-    /// Services whose mounts it takes over, until all services are there.
+    /// Resolved once all services are converted.
     pub volumes_from: Vec<VolumesFrom>,
-    /// What runs to its end before it, until all services are there.
+    /// Init containers, turned into services once all services are converted.
     pub pre_start: Vec<Step>,
-    /// Addresses that it is to have.
+    /// Static IP addresses that the manifest requests.
     pub addresses: Vec<FixedAddress>,
 }
 
-/// A container that runs to its end before the service starts.
+/// A `pre_start` step: an init container that must complete before the service starts.
 pub struct Step {
     pub hook: Hook,
     pub image: Option<String>,
@@ -65,14 +62,14 @@ pub struct Step {
     pub at: Mark,
 }
 
-/// Whose mounts are taken over.
+/// One entry of `volumes_from`.
 pub struct VolumesFrom {
     pub service: ServiceName,
     pub read_only: bool,
     pub at: Mark,
 }
 
-/// An address that the manifest gives a container. The cluster gives it another one.
+/// A static IP address from the manifest. It is not honoured: the cluster assigns addresses.
 pub struct FixedAddress {
     pub ip: IpAddr,
     /// Such as `services.web.networks.front.ipv4_address`.

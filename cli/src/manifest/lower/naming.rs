@@ -1,7 +1,6 @@
-//! How a service's containers find others by name, and where their output goes: `dns`, `extra_hosts`, `domainname`, `links`,
-//! `logging` (Compose Specification, section 05).
+//! `dns`, `extra_hosts`, `domainname`, `links` and `logging` (Compose Specification, section 05).
 //!
-//! Never takes the cluster's own names away: what is written here comes after them. Called by `service`.
+//! Custom DNS settings add to the cluster's DNS and never replace it. Called by `service`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,10 +13,9 @@ use super::super::words::is_host_name;
 use super::Declared;
 use super::context::{Context, Field, Fields};
 
-/// The word for the node's own address.
+/// In `extra_hosts`, stands for the node's address.
 const HOST_GATEWAY: &str = "host-gateway";
 
-/// Lowers the keys of names.
 pub fn naming(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Naming {
     Naming {
         servers: keys.take("dns").map(|f| servers(cx, &f)).unwrap_or_default(),
@@ -28,7 +26,7 @@ pub fn naming(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Naming {
     }
 }
 
-/// A string, or a list of them, each with its place.
+/// Reads a string or a list of strings, with source positions.
 pub fn text_or_list(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<(String, Mark)> {
     match field.node.value {
         Value::List(_) => cx.text_list(field).unwrap_or_default(),
@@ -54,7 +52,7 @@ fn servers(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<IpAddr> {
     servers
 }
 
-/// `.` is Docker's word for none.
+/// Parses `dns_search`. As in Docker, `.` means no search domain.
 fn search(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
     let mut domains = Vec::new();
     for (text, at) in text_or_list(cx, field) {
@@ -127,7 +125,7 @@ fn host(cx: &mut Context<'_>, field: &Field<'_>, name: &str, address: &str, at: 
     }
 }
 
-/// `logging`. A driver that keeps nothing leaves nothing to `ctl logs`.
+/// Parses `logging`, and warns that `driver: none` disables `ctl logs`.
 pub fn logging(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Logging {
     let mut logging = Logging::default();
     let Some(field) = keys.take("logging") else { return logging };
@@ -157,7 +155,7 @@ pub fn logging(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Logging {
     logging
 }
 
-/// `links`, as `SERVICE` or `SERVICE:NAME`: what this service alone calls another one. Its own name needs no link.
+/// Parses `links` (`SERVICE` or `SERVICE:ALIAS`) into DNS aliases that only this service sees.
 pub fn links(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_>) -> BTreeMap<String, ServiceName> {
     let mut links = BTreeMap::new();
     let Some(field) = keys.take("links") else { return links };
@@ -175,7 +173,7 @@ pub fn links(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
     links
 }
 
-/// `external_links`, as `NAME` or `NAME:ALIAS`: who is not of the project has the names it has.
+/// Checks `external_links`: a plain `NAME` has no effect, and `NAME:ALIAS` is not supported.
 pub fn external_links(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
     let Some(field) = keys.take("external_links") else { return };
     for (text, at) in cx.text_list(&field).unwrap_or_default() {

@@ -1,6 +1,6 @@
-//! `deploy.placement`: where tasks may be, and where they rather are (Compose Deploy Specification).
+//! `deploy.placement`: scheduling constraints and preferences (Compose Deploy Specification).
 //!
-//! Never knows a node: which attributes there are is the engine's vocabulary. Called by `deploy`.
+//! Checks attribute names only, not actual nodes. Called by `deploy`.
 
 use proto::limits::REPLICAS_MAX;
 use proto::spec::{Constraint, PlacementSpec, ServiceMode};
@@ -65,7 +65,7 @@ fn constraint(cx: &mut Context<'_>, item: &Field<'_>, text: &str) -> Option<Cons
     })
 }
 
-/// Swarm's roles: here servers run no tasks, so that every node is what Swarm calls a worker.
+/// Handles Swarm's `node.role` constraint. Every node counts as a worker, because servers run no tasks.
 fn role(cx: &mut Context<'_>, item: &Field<'_>, equal: bool, value: &str) {
     match (value, equal) {
         ("worker", true) | ("manager", false) => {
@@ -98,7 +98,7 @@ fn preference(cx: &mut Context<'_>, item: &Field<'_>) -> Option<String> {
     is_attribute(cx, &spread.path, spread.node.at, text).then(|| text.to_owned())
 }
 
-/// Whether nodes have it; what is wrong is reported.
+/// Whether `attribute` is a valid node attribute; reports an error if not.
 fn is_attribute(cx: &mut Context<'_>, path: &str, at: Mark, attribute: &str) -> bool {
     if ATTRIBUTES.contains(&attribute) || attribute.strip_prefix(LABEL).is_some_and(|key| !key.is_empty()) {
         return true;

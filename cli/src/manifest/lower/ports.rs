@@ -11,11 +11,11 @@ use super::super::tree::{Mark, Scalar, Value, shorten};
 use super::super::words::whole;
 use super::context::{Context, Field, Fields};
 
-/// Ports of one service after ranges are written out: a release must fit into a log entry.
+/// Counted after ranges are expanded. Limited because a project's spec must fit into one Raft log entry.
 const PORTS_PER_SERVICE_MAX: usize = 1000;
 const SHORT_FORMS: &str = "write [[IP:]PUBLISHED:]TARGET[/udp], such as \"8080:80\"";
 
-/// What a text in one of the forms says.
+/// A parsed port mapping, before ranges are expanded.
 struct Text {
     host_ip: Option<IpAddr>,
     published: Option<RangeInclusive<u16>>,
@@ -23,7 +23,7 @@ struct Text {
     protocol: Protocol,
 }
 
-/// The published ports of a service, each with its place.
+/// A service's published ports, with their source positions.
 pub fn ports(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Vec<(PortSpec, Mark)> {
     let Some(field) = service.take("ports") else { return Vec::new() };
     let mut ports = Vec::new();
@@ -67,7 +67,7 @@ fn short(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Vec<PortSpec>> {
     )
 }
 
-/// One port per pair of a range. A range for a single port inside means any free one of it.
+/// Expands ranges pairwise. A host range with a single container port means any one free port in that range.
 fn spread(cx: &mut Context<'_>, item: &Field<'_>, text: &Text, like: &PortSpec) -> Option<Vec<PortSpec>> {
     let Some(published) = &text.published else {
         return Some(text.target.clone().map(|target| PortSpec { target, ..like.clone() }).collect());
@@ -95,7 +95,7 @@ fn short_text(text: &str) -> Result<Text, String> {
     let mut parts = rest.rsplitn(3, ':');
     let target = range(parts.next().unwrap_or_default())?;
     let (published, ip) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    // `127.0.0.1::80`, and `[::1]:80` of which Compose makes no port: what stands in brackets is an address.
+    // In `[::1]:80` the bracketed part is the address, and there is no published port.
     let (published, ip) = match rest.rsplit_once(':') {
         Some((host, _)) if host.starts_with('[') && host.ends_with(']') => ("", host),
         _ => (published, ip),
@@ -127,7 +127,7 @@ fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
     if *range.start() == 0 { Err(SHORT_FORMS.into()) } else { Ok(range) }
 }
 
-/// A port or a range. 0 alone: any free one.
+/// Parses a host port or range. 0 means any free port.
 fn published_range(text: &str) -> Result<RangeInclusive<u16>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (whole::<u16>(first), whole::<u16>(last)) {
@@ -194,7 +194,7 @@ fn mode(cx: &mut Context<'_>, field: &Field<'_>) -> Option<PortMode> {
     }
 }
 
-/// Ports served inside.
+/// Parses `expose`: container ports that are not published.
 pub fn expose(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Vec<ExposedPort> {
     let Some(field) = service.take("expose") else { return Vec::new() };
     let mut exposed = Vec::new();

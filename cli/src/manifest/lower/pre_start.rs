@@ -1,7 +1,7 @@
-//! `pre_start`: containers that run to their end, one after the other, before the service starts.
+//! `pre_start`: init containers that run to completion, in order, before the service starts.
 //!
-//! Each step becomes a service of its own that runs once, called `SERVICE-pre-start-N`: with all that the service's
-//! containers have and the step does not say itself. Never part of the container itself. Called by `lower`.
+//! Each step becomes a run-once service, `SERVICE-pre-start-N`, which inherits the service's container settings unless
+//! it overrides them. Called by `lower`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use super::context::{Context, Field, Fields};
 use super::hooks;
 use super::model::{Service, Step};
 
-/// The steps of a service, in order.
 pub fn steps(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Step> {
     let items = keys.take("pre_start").and_then(|field| cx.list(&field)).unwrap_or_default();
     items.iter().filter_map(|item| step(cx, item)).collect()
@@ -29,7 +28,7 @@ fn step(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Step> {
     Some(Step { hook, image, entrypoint, at: item.at })
 }
 
-/// Adds the services that the steps are. Each waits for what the service waits for, and for the one before it.
+/// Adds one service per step. Each depends on the previous step and on the original service's dependencies.
 pub fn add(cx: &mut Context<'_>, services: &mut Vec<Service>) {
     let mut added = Vec::new();
     for service in services.iter_mut().filter(|s| !s.pre_start.is_empty()) {

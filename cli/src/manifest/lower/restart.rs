@@ -1,6 +1,6 @@
-//! `restart` of a service and `deploy.restart_policy`, which wins over it (Compose Specification, section 05, and its Deploy part).
+//! `restart`, and `deploy.restart_policy`, which takes precedence (Compose Specification, section 05 and Deploy).
 //!
-//! Never decides what a service without either does: its default is that of the spec, and `across` tells it. Called by `service`.
+//! `across` sets the default for services with neither. Called by `service`.
 
 use proto::spec::RestartPolicy;
 
@@ -9,7 +9,7 @@ use super::context::{Context, Field, Fields};
 
 const HINT: &str = "write \"no\", always, unless-stopped, on-failure or on-failure:N";
 
-/// The policy that is written, and where. `by_deploy`: what `deploy.restart_policy` said.
+/// The explicit restart policy and its position. `by_deploy`: the one from `deploy.restart_policy`, which wins.
 pub fn restart(
     cx: &mut Context<'_>,
     service: &mut Fields<'_>,

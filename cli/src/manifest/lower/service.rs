@@ -1,6 +1,6 @@
-//! One service: its simple keys here, the rest in the files beside.
+//! Converts one service. Simple keys are handled here, the others in sibling modules.
 //!
-//! Never looks at other services: `across` does. Called by `lower`.
+//! Checks that involve several services are in `across`. Called by `lower`.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use super::{
     kernel, keys, naming, networks, ports, pre_start, restart, update, volumes, volumes_from,
 };
 
-/// Lowers one service. `None`: it has no usable name or is no map; the problems are in the context.
+/// Converts one service. `None` if its name is invalid or it is not a map; errors go to `cx`.
 pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &Declared<'_>) -> Option<Service> {
     let name = checked_name(cx, name, field.at)?;
     let empty = Node::new(field.at, Value::Map(Vec::new()));

@@ -8,18 +8,16 @@ use proto::spec::{Collision, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec
 use super::super::tree::Mark;
 use super::context::{Context, Field, Fields};
 
-/// How changes go, as far as a manifest says.
+/// A service's rollout and rollback settings.
 #[derive(Debug, Default)]
 pub struct Updates {
-    /// Of a change.
     pub update: UpdateSpec,
-    /// Of taking one back.
     pub rollback: UpdateSpec,
     /// Where `order: start-first` is written.
     pub start_first_at: Option<Mark>,
 }
 
-/// Lowers both keys of `deploy`.
+/// Parses `update_config` and `rollback_config`.
 pub fn updates(cx: &mut Context<'_>, deploy: &mut Fields<'_>) -> Updates {
     let mut updates = Updates::default();
     if let Some(field) = deploy.take("update_config")
@@ -41,7 +39,7 @@ struct Config {
     order_at: Option<Mark>,
 }
 
-/// `may_roll_back`: a failure may take the change back; not that of taking it back.
+/// `may_roll_back`: whether `failure_action: rollback` is valid, which it is not in `rollback_config`.
 fn config(cx: &mut Context<'_>, field: &Field<'_>, may_roll_back: bool) -> Option<Config> {
     let mut keys = cx.map(field)?;
     let mut spec = UpdateSpec::default();
@@ -102,7 +100,7 @@ fn order(cx: &mut Context<'_>, field: &Field<'_>) -> Option<UpdateOrder> {
     }
 }
 
-/// `x-wherry: update: {deadline: 30s}`: of both directions.
+/// Parses `x-wherry.update.deadline`, which applies to both updates and rollbacks.
 pub fn own(cx: &mut Context<'_>, field: &Field<'_>, updates: &mut Updates) {
     let Some(mut keys) = cx.map(field) else { return };
     if let Some(ms) = keys.take("deadline").and_then(|f| cx.duration_ms(&f)) {
@@ -112,7 +110,7 @@ pub fn own(cx: &mut Context<'_>, field: &Field<'_>, updates: &mut Updates) {
     keys.finish(cx, &[]);
 }
 
-/// `order: start-first` that cannot be had is said.
+/// Warns if `order: start-first` is impossible because the old and the new container would conflict.
 pub fn say_forced(cx: &mut Context<'_>, at: Option<Mark>, spec: &ServiceSpec) {
     let forced = spec.collision().filter(|collision| !matches!(collision, Collision::HostPath(_)));
     if let Some((at, collision)) = at.zip(forced) {

@@ -1,6 +1,6 @@
-//! Typed values out of the tree: what is of another type becomes a problem, and a key that nobody took is refused by name.
+//! Typed accessors for YAML values. A wrong type or an unknown key is reported as an error.
 //!
-//! Never knows a key of Compose. Used by every file of `lower`, as methods of `Context` and `Fields`.
+//! Knows no Compose keys. Used throughout `lower`, as methods of `Context` and `Fields`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::context::Context;
 use super::fields::{Field, Fields};
 
 impl Context<'_> {
-    /// `expected X, found Y`.
+    /// Reports a type error: `expected X, found Y`.
     pub fn mismatch(&mut self, field: &Field<'_>, expected: &str) {
         let hint = match (&field.node.value, expected) {
             (Value::Scalar(s), "a string") if s.kind() != ScalarKind::Text => {
@@ -53,7 +53,7 @@ impl Context<'_> {
         Some(text)
     }
 
-    /// A value that is empty, perhaps because a variable is.
+    /// Reports an empty value, with a hint if an interpolated variable may be the cause.
     pub fn empty(&mut self, field: &Field<'_>, hint: &str) {
         let by_variable = matches!(&field.node.value, Value::Scalar(s) if s.substituted);
         let hint = if by_variable { "a variable in it is empty or not set" } else { hint };
@@ -88,7 +88,7 @@ impl Context<'_> {
         Some(value)
     }
 
-    /// A scalar in one of the little languages of `words`.
+    /// Parses a scalar with `read`, such as a duration parser. Its error becomes the hint.
     pub fn word<T>(
         &mut self,
         field: &Field<'_>,
@@ -106,22 +106,19 @@ impl Context<'_> {
         }
     }
 
-    /// A duration, in milliseconds.
     pub fn duration_ms(&mut self, field: &Field<'_>) -> Option<u64> {
         self.word(field, "a duration", |s| words::duration_ms(&s.text))
     }
 
-    /// The permission bits of a file.
     pub fn permission_bits(&mut self, field: &Field<'_>) -> Option<u32> {
         self.word(field, "permission bits", |s| words::mode(&s.text, s.kind() == ScalarKind::Number))
     }
 
-    /// The items of a list.
     pub fn list<'n>(&mut self, field: &Field<'n>) -> Option<Vec<Field<'n>>> {
         self.list_or(field, "a list")
     }
 
-    /// The items of a list, where something else would have done as well.
+    /// Like `list`, with a custom description of the `expected` type for the error.
     pub fn list_or<'n>(&mut self, field: &Field<'n>, expected: &str) -> Option<Vec<Field<'n>>> {
         let Value::List(items) = &field.node.value else {
             self.mismatch(field, expected);
@@ -132,7 +129,7 @@ impl Context<'_> {
         Some(items.iter().enumerate().map(item).collect())
     }
 
-    /// The strings of a list, each with its place.
+    /// A list of strings, with source positions.
     pub fn text_list(&mut self, field: &Field<'_>) -> Option<Vec<(String, Mark)>> {
         let Value::List(items) = &field.node.value else {
             self.mismatch(field, "a list");
@@ -142,7 +139,7 @@ impl Context<'_> {
         Some(texts.filter_map(|(index, item)| Some((self.item(field, index, item)?.to_owned(), item.at))).collect())
     }
 
-    /// The string that is an item of a list. Its path is made only to complain.
+    /// A list item as a string. Builds the item's path only if there is an error.
     fn item<'n>(&mut self, field: &Field<'_>, index: usize, node: &'n Node) -> Option<&'n str> {
         match &node.value {
             Value::Scalar(scalar) if scalar.kind() == ScalarKind::Text => Some(&scalar.text),
@@ -154,7 +151,7 @@ impl Context<'_> {
         self.map_or(field, "a map")
     }
 
-    /// A map, where something else would have done as well.
+    /// Like `map`, with a custom description of the `expected` type for the error.
     pub fn map_or<'n>(&mut self, field: &Field<'n>, expected: &str) -> Option<Fields<'n>> {
         let Value::Map(entries) = &field.node.value else {
             self.mismatch(field, expected);
@@ -206,7 +203,7 @@ impl Context<'_> {
         pairs
     }
 
-    /// Labels: an absent value is an empty one; names that begin with `wherry.` are ours.
+    /// Parses labels. A missing value is empty; the prefix `wherry.` is reserved.
     pub fn labels(&mut self, field: &Field<'_>) -> BTreeMap<String, String> {
         let mut labels = BTreeMap::new();
         for (name, value, at) in self.pairs(field) {
@@ -221,13 +218,13 @@ impl Context<'_> {
         labels
     }
 
-    /// A label that only the agent may set.
+    /// Reports a label with the reserved prefix.
     pub fn reserved_label(&mut self, at: Mark, name: &str) {
         let message = format!("the label `{}` is reserved", shorten(name));
         self.problem(at, message, "labels that begin with `wherry.` are set by the agent");
     }
 
-    /// A name that refers to something declared elsewhere and is not there.
+    /// Reports a reference to an undeclared name, suggesting a similar `known` one.
     pub fn undefined<'w>(
         &mut self,
         at: Mark,
@@ -243,7 +240,7 @@ impl Context<'_> {
         self.problem(at, format!("there is no {what} `{}`", shorten(name)), &hint);
     }
 
-    /// A string of a certain form; `expected` says which.
+    /// A non-empty string that passes `is_good`; `expected` describes it for the error.
     pub fn text_of_form(
         &mut self,
         field: &Field<'_>,
@@ -288,7 +285,7 @@ impl Context<'_> {
 }
 
 impl Fields<'_> {
-    /// Refuses by name every key that nobody took. `not_yet`: keys that Compose knows and we do not honour, each with its hint.
+    /// Reports each key that was not consumed. `not_yet`: valid Compose keys that we do not support, with hints.
     pub fn finish(self, cx: &mut Context<'_>, not_yet: &[(&'static str, &'static str)]) {
         for entry in self.entries {
             let key = entry.key.as_str();

@@ -11,10 +11,9 @@ use super::super::tree::{Value, shorten};
 use super::context::{Context, Field};
 use super::{check_key, devices, is_docker_name, keys};
 
-/// The driver that every engine has.
+/// Docker's built-in volume driver.
 const LOCAL: &str = "local";
 
-/// The volumes declared at the top level.
 pub fn declared(cx: &mut Context<'_>, section: Option<&Field<'_>>) -> BTreeMap<String, VolumeSpec> {
     let mut volumes = BTreeMap::new();
     let Some(entries) = section.and_then(|field| cx.map(field)) else { return volumes };
@@ -49,13 +48,13 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Vo
     let labels = labels.map(|f| cx.labels(&f)).unwrap_or_default();
     keys.finish(cx, keys::VOLUME);
     if external && docker_name.is_none() {
-        // An external volume is known to Docker under the key itself, without the project before it.
+        // An external volume's Docker name is its key, without the project prefix.
         docker_name = Some(key.to_owned());
     }
     Some(VolumeSpec { docker_name, external, labels, driver, driver_opts })
 }
 
-/// Whether it exists already; in its old form with its name.
+/// Parses `external`: a boolean, or the legacy form `external: {name: ...}`.
 fn external(cx: &mut Context<'_>, field: &Field<'_>) -> (bool, Option<String>) {
     if let Value::Map(_) = field.node.value {
         let Some(mut keys) = cx.map(field) else { return (true, None) };

@@ -1,6 +1,6 @@
-//! What services mount: volumes, host paths, images, memory, in short and long form (Compose Specification, section 05).
+//! A service's mounts in short and long syntax: volumes, binds, images, tmpfs (Compose Specification, section 05).
 //!
-//! Never looks whether a host path exists. Called by `service`.
+//! Does not check that host paths exist. Called by `service`.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::{Declared, keys};
 
 const TYPES: &str = "write volume, bind, tmpfs or image";
 
-/// What a service mounts, each with its place. No two at the same path.
+/// A service's mounts, with source positions. Rejects duplicate targets.
 pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declared<'_>) -> Vec<(Mount, Mark)> {
     let Some(field) = service.take("volumes") else { return Vec::new() };
     let mut mounts: Vec<(Mount, Mark)> = Vec::new();
@@ -44,7 +44,7 @@ pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
     mounts
 }
 
-/// `use_api_socket`: the engine's socket, on a node that allows it.
+/// `use_api_socket` becomes a bind mount of Docker's socket, which the node must allow.
 pub fn api_socket(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Option<(Mount, Mark)> {
     let field = service.take("use_api_socket")?;
     if cx.boolean(&field) != Some(true) {
@@ -56,7 +56,7 @@ pub fn api_socket(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Option<(Mou
     Some((Mount { source, target: path, read_only: false, selinux: None }, field.at))
 }
 
-/// `tmpfs`: paths with their mount options, `PATH[:OPTIONS]`, none of them mounted on already.
+/// Parses `tmpfs` entries, `PATH[:OPTIONS]`. Rejects paths that are already mount targets.
 pub fn memory(cx: &mut Context<'_>, service: &mut Fields<'_>, mounts: &[(Mount, Mark)]) -> BTreeMap<String, String> {
     let mut memory = BTreeMap::new();
     let Some(field) = service.take("tmpfs") else { return memory };
@@ -79,7 +79,7 @@ pub fn memory(cx: &mut Context<'_>, service: &mut Fields<'_>, mounts: &[(Mount, 
     memory
 }
 
-/// What the engine passes on to the kernel.
+/// Whether Docker accepts this tmpfs mount option.
 fn is_tmpfs_option(option: &str) -> bool {
     const FLAGS: [&str; 18] = [
         "ro",
@@ -108,12 +108,12 @@ fn is_tmpfs_option(option: &str) -> bool {
     }
 }
 
-/// A path inside, for comparing: without a slash at its end.
+/// A mount target without trailing slashes, for comparison.
 pub fn comparable(target: &str) -> String {
     target.trim_end_matches('/').to_owned()
 }
 
-/// Whether a path inside can be a target; what is wrong is reported.
+/// Whether `target` is a valid mount path in the container; reports an error if not.
 pub fn check_target(cx: &mut Context<'_>, field: &Field<'_>, target: &str) -> bool {
     let parts_good = !target.split('/').any(|part| part == "..") && !target.contains(['\0', '\n']);
     let is_good = target.starts_with('/') && parts_good && !comparable(target).is_empty();
@@ -151,7 +151,7 @@ fn short(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Opt
     Some(Mount { source, target: target.to_owned(), read_only: options.read_only, selinux: options.selinux })
 }
 
-/// What stands beside a mount's source and target.
+/// Mount options, from either syntax.
 #[derive(Default)]
 struct Options {
     read_only: bool,
@@ -162,7 +162,7 @@ struct Options {
 }
 
 impl Options {
-    /// The source with what is said of it. What does not go with a source of its kind is refused.
+    /// Applies the options to `source`, rejecting those that do not fit its mount type.
     fn on(&self, cx: &mut Context<'_>, item: &Field<'_>, source: MountSource) -> Option<MountSource> {
         let of_volume = self.nocopy || self.subpath.is_some();
         let (nocopy, subpath, propagation) = (self.nocopy, self.subpath.clone(), self.propagation.clone());
@@ -186,7 +186,7 @@ impl Options {
     }
 }
 
-/// The engine's words for whether mounts made below a host path are seen on the other side.
+/// Bind mount propagation modes.
 const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 
 fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Options {
@@ -319,7 +319,7 @@ fn unknown_type(cx: &mut Context<'_>, kind: &Field<'_>, written: &str) -> Option
     None
 }
 
-/// `bind`: whether an absent host path is made. Compose's default is yes.
+/// Parses a mount's `bind` options. Returns `create_host_path`, which defaults to true.
 fn bind_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Options) -> bool {
     let Some(field) = mount.take("bind") else { return true };
     let Some(mut keys) = cx.map(&field) else { return true };
@@ -344,7 +344,7 @@ fn bind_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Opti
     create.unwrap_or(true)
 }
 
-/// `volume`: what is mounted of a named volume, and how it is filled.
+/// Parses a mount's `volume` options: `nocopy` and `subpath`.
 fn volume_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Options) {
     let Some(field) = mount.take("volume") else { return };
     let Some(mut keys) = cx.map(&field) else { return };
@@ -357,7 +357,7 @@ fn volume_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Op
     keys.finish(cx, keys::MOUNT_VOLUME);
 }
 
-/// `image`: what is mounted of an image.
+/// Parses a mount's `image.subpath`.
 fn image_subpath(cx: &mut Context<'_>, mount: &mut Fields<'_>) -> Option<String> {
     let field = mount.take("image")?;
     let mut keys = cx.map(&field)?;

@@ -1,7 +1,6 @@
-//! `volumes_from`: what another service mounts is mounted here, too (Compose Specification, section 05).
+//! `volumes_from`: copies another service's mounts (Compose Specification, section 05).
 //!
-//! Both name the same volumes then, and are placed where those are. Called by `service`, and by `lower` once all services
-//! are there.
+//! Both services then share volumes and are scheduled on the node that has them. Called by `service` and `lower`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +39,7 @@ pub fn volumes_from(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Decl
     all
 }
 
-/// Takes the mounts over. A service whose own are not complete yet is waited for.
+/// Copies the mounts, resolving chains of `volumes_from` in dependency order. Reports cycles.
 pub fn apply(cx: &mut Context<'_>, services: &mut [Service]) {
     while let Some(at) = services.iter().position(|s| !s.volumes_from.is_empty()) {
         let ready = (0..services.len()).find(|n| {
@@ -89,7 +88,7 @@ fn take_over(cx: &mut Context<'_>, services: &mut [Service], to: usize, from: &V
     }
 }
 
-/// The service starts after the other, as with `depends_on`, unless that one waits for it.
+/// Adds an implicit `depends_on` on `target`, unless that would create a cycle.
 fn wait(services: &mut [Service], from: usize, target: &ServiceName, at: Mark) {
     let Some(name) = services.get(from).map(|s| s.name.clone()) else { return };
     if waits_for(services, target, &name) {
@@ -102,7 +101,7 @@ fn wait(services: &mut [Service], from: usize, target: &ServiceName, at: Mark) {
     }
 }
 
-/// Whether a service waits for another, itself included, perhaps over others.
+/// Whether `who` is `whom` or transitively depends on it.
 fn waits_for(services: &[Service], who: &ServiceName, whom: &ServiceName) -> bool {
     let (mut next, mut seen) = (vec![who], BTreeSet::new());
     while let Some(name) = next.pop() {
