@@ -1,6 +1,6 @@
-//! What an image is built from, as a manifest says it (Compose Build Specification).
+//! A service's `build` section (Compose Build Specification).
 //!
-//! Never in State: images are built where they are used, before the project is applied. Lowered by ctl, carried out by the
+//! Not stored in State: images are built locally before the project is applied. Produced by ctl and executed by the
 //! agent's `runtime::build`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,43 +12,40 @@ use zeroize::Zeroizing;
 
 use crate::spec::{HostEntry, Ulimit};
 
-/// An image to build.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct BuildSpec {
-    /// What `COPY` may copy.
+    /// The build context: the files available to `COPY`.
     pub context: BuildContext,
     pub dockerfile: Dockerfile,
     /// Names of the image, `name[:tag]`. The first is the one that the service uses.
     pub tags: Vec<String>,
-    /// Build arguments.
     pub args: BTreeMap<String, String>,
     /// Stage to stop at; `None`: the last.
     pub target: Option<String>,
-    /// Labels of the image.
     pub labels: BTreeMap<String, String>,
-    /// `OS/ARCH[/VARIANT]` to build for; `None`: the engine's own.
+    /// `OS/ARCH[/VARIANT]` to build for; `None` uses Docker's native platform.
     pub platform: Option<String>,
-    /// Do every step anew.
+    /// Do not use the build cache.
     pub no_cache: bool,
-    /// Ask the registry for newer base images, also where there is one.
+    /// Always check the registry for newer base images.
     pub pull: bool,
     /// Further contexts by the name that `FROM` and `--from` use.
     pub contexts: BTreeMap<String, BuildContext>,
-    /// Images in a registry whose steps may be taken over.
+    /// External cache sources.
     pub cache_from: Vec<CacheEntry>,
-    /// Keep in the image what a later build needs to take its steps over.
+    /// Embed cache metadata in the image, so that later builds can use it in `cache_from`.
     pub inline_cache: bool,
-    /// The network of `RUN`.
+    /// The network mode for `RUN` steps.
     pub network: BuildNetwork,
-    /// Names that `RUN` finds in /etc/hosts.
+    /// Extra /etc/hosts entries for `RUN` steps.
     pub hosts: Vec<HostEntry>,
     /// Size of /dev/shm while `RUN` runs.
     pub shm_bytes: Option<u64>,
-    /// Limits of processes while `RUN` runs.
+    /// ulimits for `RUN` steps.
     pub ulimits: BTreeMap<String, Ulimit>,
-    /// What steps may do beyond the usual, such as `security.insecure`. The engine has to allow it, too.
+    /// Extra privileges for build steps, such as `security.insecure`. The Docker daemon must allow them too.
     pub entitlements: BTreeSet<String>,
-    /// What `RUN --mount=type=secret` finds, by id.
+    /// Secrets for `RUN --mount=type=secret`, by id.
     pub secrets: BTreeMap<String, BuildSecret>,
     /// Sockets of SSH agents for `RUN --mount=type=ssh`, by id.
     pub ssh: BTreeMap<String, PathBuf>,
@@ -61,13 +58,13 @@ impl BuildSpec {
     }
 }
 
-/// Files of a build.
+/// Where a build's files come from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BuildContext {
     /// A directory of this machine, absolute.
     Directory(PathBuf),
-    /// What the engine fetches itself: a Git repository or an archive by its URL, `docker-image://NAME`.
+    /// Fetched by Docker itself: the URL of a Git repository or an archive, or `docker-image://NAME`.
     Remote(String),
 }
 
@@ -77,7 +74,6 @@ impl Default for BuildContext {
     }
 }
 
-/// Where the recipe is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dockerfile {
@@ -96,12 +92,10 @@ impl Default for Dockerfile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BuildNetwork {
-    /// One of their own, with a way out.
+    /// A private network with outbound access.
     #[default]
     Default,
-    /// The host's.
     Host,
-    /// None.
     None,
 }
 
@@ -113,7 +107,7 @@ pub struct CacheEntry {
     pub attributes: BTreeMap<String, String>,
 }
 
-/// A content that is there while a step runs and never in the image. Wiped from memory when dropped, never shown.
+/// A secret available to a build step but not stored in the image. Zeroed on drop and never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BuildSecret(pub Zeroizing<Vec<u8>>);
 

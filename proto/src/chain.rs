@@ -4,7 +4,7 @@
 
 use std::error::Error;
 
-/// The error, and each cause that its words do not tell already.
+/// Joins an error and its sources with colons, skipping any source whose text is already included.
 pub fn in_one_line(error: &(dyn Error + 'static)) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();

@@ -1,4 +1,4 @@
-//! Content hashes: what tells one spec or blob from another.
+//! Content hashes for specs and blobs.
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -19,7 +19,7 @@ pub fn short_hash<T: Serialize>(value: &T) -> String {
     sha256_hex(&json)[..16].to_owned()
 }
 
-/// Are two byte strings the same? The time it takes tells only their lengths.
+/// Compares two byte strings in constant time; only their lengths can leak.
 pub fn same(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.iter().zip(other).fold(0, |differences, (a, b)| differences | (a ^ b)) == 0
 }

@@ -1,7 +1,6 @@
-//! The first message on every wire: who speaks, and whether the two may go on.
+//! The handshake message: checks that both sides agree on protocol version, cluster and epoch.
 //!
-//! Never negotiates anything but the protocol and never opens a connection. Called by both sides of every wire: the
-//! side that connected calls [`accept`] on the answer, the side that answers calls [`admit`] on the question.
+//! Does no I/O. The client calls [`accept`] on the server's hello, and the server calls [`admit`] on the client's.
 
 use crate::id::ClusterId;
 use crate::revision::Epoch;
@@ -14,54 +13,40 @@ pub const PROTOCOL_MAX: u32 = 1;
 /// This program's version.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Why two programs may not go on talking.
+/// Why the handshake failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HelloProblem {
-    /// No protocol is spoken by both.
     #[error(
         "no common protocol: this side (version {my_version}) speaks {mine}, the other (version {their_version}) {theirs}; \
          upgrade the older one"
     )]
     NoCommonProtocol {
-        /// Protocols spoken here, such as `1 to 2`.
+        /// This side's protocol versions, such as `1 to 2`.
         mine: String,
-        /// Protocols spoken there.
+        /// The peer's protocol versions.
         theirs: String,
-        /// This program's version.
         my_version: String,
-        /// The other's version.
         their_version: String,
     },
-    /// The other's cluster id is not 16 hexadecimal digits.
     #[error("`{text}` is not a cluster id, 16 hexadecimal digits are")]
-    BadCluster {
-        /// The id as said.
-        text: String,
-    },
-    /// The other belongs to another cluster.
+    BadCluster { text: String },
     #[error("this side belongs to cluster {mine}, the other to {theirs}; check the address it connects to")]
-    AnotherCluster {
-        /// Cluster here.
-        mine: ClusterId,
-        /// Cluster there.
-        theirs: ClusterId,
-    },
+    AnotherCluster { mine: ClusterId, theirs: ClusterId },
     /// The server's state is from before a restore or recovery that its client has already seen.
     #[error(
         "the server is in epoch {server}, its client has seen epoch {client}: the server's state is from before a restore; remove that server"
     )]
     OlderEpoch {
-        /// The server's epoch.
         server: u32,
         /// The newest epoch its client has seen.
         client: u32,
     },
 }
 
-/// The feature of an agent that says which images it has.
+/// Feature flag: the agent answers image queries.
 pub const IMAGES: &str = "images";
 
-/// What this program says first.
+/// Builds this program's hello message.
 ///
 /// `cluster` is `None` while it belongs to none; `epoch` is the newest it has seen, 0 when it has seen none.
 pub fn hello(cluster: Option<ClusterId>, epoch: Epoch) -> v1::Hello {
@@ -75,13 +60,13 @@ pub fn hello(cluster: Option<ClusterId>, epoch: Epoch) -> v1::Hello {
     }
 }
 
-/// May the side that connected go on with the server that answered? A server in an older epoch is refused.
+/// Client-side check of the server's hello. Rejects a server in an older epoch.
 pub fn accept(mine: &v1::Hello, theirs: &v1::Hello) -> Result<(), HelloProblem> {
     meet(mine, theirs)?;
     older_epoch(theirs, mine)
 }
 
-/// May the server go on with the side that connected?
+/// Server-side check of a client's hello.
 ///
 /// A client in an older epoch is welcome: after a restore all of them are, and they learn the new epoch here.
 /// One in a newer epoch is refused, because then it is this server that is outdated.
@@ -114,7 +99,7 @@ pub fn cluster(hello: &v1::Hello) -> Result<Option<ClusterId>, HelloProblem> {
     crate::convert::hex_id("cluster", &hello.cluster).map(Some).map_err(bad)
 }
 
-/// Epochs of different clusters, or of none, cannot be compared.
+/// Fails if the server's epoch is older than the client's. Skipped if either side has no cluster yet.
 fn older_epoch(server: &v1::Hello, client: &v1::Hello) -> Result<(), HelloProblem> {
     if !client.cluster.is_empty() && !server.cluster.is_empty() && server.epoch < client.epoch {
         return Err(HelloProblem::OlderEpoch { server: server.epoch, client: client.epoch });

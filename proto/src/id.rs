@@ -1,6 +1,6 @@
-//! Names and numbers that identify things, each a type of its own.
+//! Newtypes for names and ids.
 //!
-//! Never allocates an id: engines derive ids from State, the shells read them from disk. Used by every room.
+//! Allocates no ids: the engines derive them from State, and the programs read them from disk.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -12,44 +12,20 @@ use crate::limits::NAME_MAX;
 /// Why a text is not an id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// `{kind} name is empty`
     #[error("{kind} name is empty")]
-    Empty {
-        /// What was being named.
-        kind: &'static str,
-    },
+    Empty { kind: &'static str },
     /// The name is longer than a DNS label.
     #[error("{kind} name `{name}` has {len} characters, at most {max} are allowed")]
-    TooLong {
-        /// What was being named.
-        kind: &'static str,
-        /// The text as given.
-        name: String,
-        len: usize,
-        max: usize,
-    },
-    /// A character that cannot stand in a DNS label or a container name.
+    TooLong { kind: &'static str, name: String, len: usize, max: usize },
+    /// A character that is not allowed in a DNS label or a container name.
     #[error("{kind} name `{name}` may hold only a-z, 0-9, `-` and `_`, and starts with a letter or digit")]
-    BadCharacter {
-        /// What was being named.
-        kind: &'static str,
-        /// The text as given.
-        name: String,
-    },
-    /// A character that cannot stand in a service's name.
+    BadCharacter { kind: &'static str, name: String },
+    /// A character that is not allowed in a service name.
     #[error("service name `{name}` may hold only letters, digits, `.`, `-` and `_`, and starts with a letter or digit")]
-    BadServiceName {
-        /// The text as given.
-        name: String,
-    },
+    BadServiceName { name: String },
     /// A number or hexadecimal id that does not parse.
     #[error("`{text}` is not a {kind}")]
-    NotANumber {
-        /// What was expected.
-        kind: &'static str,
-        /// The text as given.
-        text: String,
-    },
+    NotANumber { kind: &'static str, text: String },
 }
 
 fn check_name(kind: &'static str, name: &str) -> Result<(), IdError> {
@@ -71,7 +47,7 @@ fn check_project_name(name: &str) -> Result<(), IdError> {
     check_name("project", name)
 }
 
-/// Services are called as Compose lets them be called, with capitals and dots.
+/// As in Compose, service names may also contain capitals and dots.
 fn check_service_name(name: &str) -> Result<(), IdError> {
     let is_label = |label: &str| {
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
@@ -85,7 +61,7 @@ fn check_service_name(name: &str) -> Result<(), IdError> {
     }
 }
 
-/// A name's text is shared: State is copied at each change, and names are its keys.
+/// Defines a validated name type. It wraps `Arc<str>` because names are keys in State, which is cloned often.
 macro_rules! name_type {
     ($(#[$doc:meta])* $name:ident, $check:expr) => {
         $(#[$doc])*
@@ -94,7 +70,6 @@ macro_rules! name_type {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// The name as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -166,7 +141,7 @@ hex_id!(
     ServerId, "server id"
 );
 hex_id!(
-    /// The cluster, drawn at bootstrap and carried on every wire.
+    /// Identifies a cluster: random, chosen at bootstrap, and checked on every connection.
     ClusterId, "cluster id"
 );
 
@@ -177,11 +152,11 @@ impl ClusterId {
     }
 }
 
-/// One agent's connection: drawn by the server, larger for a later session of the same node.
+/// Identifies one agent connection. Assigned by the server; a node's later sessions have larger ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct SessionId(pub u64);
 
-/// One slot's placement on one node, allocated from State. Shown as `t17`.
+/// Identifies a task: one replica placed on one node. Allocated from State and shown as `t17`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TaskId(pub u64);
 
@@ -198,7 +173,7 @@ impl FromStr for TaskId {
     }
 }
 
-/// The n-th place of a replicated service, counted from 1.
+/// A replica's ordinal within its service, starting at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Slot(pub u32);
 
@@ -217,7 +192,7 @@ impl ServiceName {
         }
     }
 
-    /// Whether State before version 10 could hold it.
+    /// Whether the name has no capitals or dots, as State versions before 10 require.
     pub fn is_plain(&self) -> bool {
         check_name("service", &self.0).is_ok()
     }
@@ -227,7 +202,6 @@ impl ServiceName {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServiceKey {
     pub project: ProjectName,
-    /// Its name within the project.
     pub service: ServiceName,
 }
 
@@ -237,10 +211,10 @@ impl fmt::Display for ServiceKey {
     }
 }
 
-/// Who asked for a change, and the how-manieth of its changes this is: resending is recognised by it.
+/// A client id and sequence number, used to deduplicate retried changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
-    /// Drawn by the client when it starts: its second of birth in the upper half, 32 random bits in the lower.
+    /// Chosen at client startup: Unix seconds in the upper 32 bits, random in the lower 32.
     pub client: u64,
     /// Counted up by the client.
     pub sequence: u64,
@@ -252,13 +226,13 @@ impl RequestId {
         (wall_ms / 1000) << 32 | u64::from(random)
     }
 
-    /// The client's second of birth.
+    /// The client's start time in Unix seconds.
     pub fn born_s(self) -> u64 {
         self.client >> 32
     }
 }
 
-/// The content of a config or a secret: 64 hexadecimal digits.
+/// The content address of a config or secret: 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BlobDigest(pub String);
 

@@ -1,7 +1,6 @@
-//! Who can be known to a cluster, and the name that a certificate carries.
+//! The identities of servers, agents and operators, and how certificates encode them.
 //!
-//! A valid chain is not identity: whoever reads a certificate compares kind, cluster and name. Never verifies a chain.
-//! Used by the servers (`pki`, `access`), agents and ctl.
+//! Does not verify certificate chains. A valid chain is not enough: callers must also check kind, cluster and name.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -23,7 +22,7 @@ pub enum Subject {
     Operator(OperatorName),
 }
 
-/// An operator's name: as a project's.
+/// An operator's name, with the same syntax as a project name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct OperatorName(ProjectName);
@@ -39,25 +38,23 @@ pub enum OperatorRole {
     Viewer,
 }
 
-/// What is in a certificate beside its key: cluster, subject, epoch, end.
+/// The identity encoded in a certificate's URI subject alternative name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateName {
-    /// The cluster whose authority issued it.
+    /// The cluster whose CA issued the certificate.
     pub cluster: ClusterId,
     pub subject: Subject,
     /// The epoch it was issued in.
     pub epoch: Epoch,
-    /// Until when it holds; the certificate's own end is the same, in seconds.
+    /// The expiry time; equal to the certificate's `notAfter`, in whole seconds.
     pub until: Wall,
 }
 
-/// A text that names nobody.
+/// A name, role or subject that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not the name of a {kind}")]
 pub struct NotAName {
-    /// What was expected.
     pub kind: &'static str,
-    /// As given.
     pub text: String,
 }
 
@@ -69,7 +66,6 @@ pub fn server_name(cluster: ClusterId) -> String {
 // === impl OperatorName ===
 
 impl OperatorName {
-    /// As text.
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
@@ -90,7 +86,7 @@ impl fmt::Display for OperatorName {
 // === impl OperatorRole ===
 
 impl OperatorRole {
-    /// The word on the wire and on screens.
+    /// The role's name in the API and in output.
     pub fn as_str(self) -> &'static str {
         match self {
             OperatorRole::Admin => "admin",
@@ -119,7 +115,7 @@ impl Subject {
             Subject::Operator(_) => "operator",
         }
     }
-    /// What stands behind the kind.
+    /// The id or name: the part after the slash in `KIND/NAME`.
     pub fn name(&self) -> String {
         match self {
             Subject::Server(id) => id.to_string(),
@@ -167,7 +163,7 @@ impl FromStr for CertificateName {
                 epoch: Epoch(epoch.parse().ok()?),
                 until: Wall(until.parse().ok()?),
             };
-            // One name has one spelling.
+            // Accept only the canonical spelling.
             (name.to_string() == text).then_some(name)
         };
         parse().ok_or_else(|| NotAName { kind: "certificate of wherry", text: text.to_owned() })

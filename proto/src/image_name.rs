@@ -1,6 +1,6 @@
-//! Names of images, `[REGISTRY/]REPOSITORY[:TAG][@DIGEST]`, taken apart.
+//! Parses image references: `[REGISTRY/]REPOSITORY[:TAG][@DIGEST]`.
 
-/// The name without its tag, and the tag. A colon after the last slash begins a tag; one before it belongs to the registry's port.
+/// Splits off the tag. Only a colon after the last slash starts a tag; an earlier one is the registry's port.
 pub fn split_tag(name: &str) -> (&str, Option<&str>) {
     let last = name.rfind('/').map_or(0, |i| i + 1);
     match name[last..].find(':') {

@@ -1,4 +1,4 @@
-//! A join token as text: what the one who joins is given, and all it needs to know whom it joins.
+//! The text form of a join token. It authenticates the joiner and lets the joiner verify the cluster.
 //!
 //! `wherry-KIND-` and 68 bytes in base64url: cluster, SHA-256 of the authority's certificate, token's id, secret, CRC-32
 //! over all of it. Never printed by accident: `Debug` shows its id. Made by a server, read by agents and ctl.
@@ -15,7 +15,7 @@ pub const SECRET_BYTES: usize = 16;
 const BODY_BYTES: usize = 8 + 32 + 8 + SECRET_BYTES + 4;
 const PREFIX: &str = "wherry-";
 
-/// For whom a token is.
+/// The kind of identity that a token can enrol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TokenKind {
     Agent,
@@ -24,49 +24,38 @@ pub enum TokenKind {
     Server,
 }
 
-/// A join token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     pub kind: TokenKind,
     pub cluster: ClusterId,
-    /// SHA-256 of its authority's certificate: whoever cannot show it is not that cluster.
+    /// SHA-256 of the cluster's CA certificate, used to verify the server before sending the secret.
     pub pin: [u8; 32],
     pub id: u64,
-    /// What proves it.
     pub secret: [u8; SECRET_BYTES],
 }
 
-/// Why a text is no join token.
+/// Why a join token cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Nothing is there.
     #[error("the join token is empty")]
     Empty,
-    /// It is something else.
     #[error("this is not a join token: one begins with `wherry-agent-`, `wherry-server-` or `wherry-operator-`")]
     Other,
     /// The end is missing, or something was added.
     #[error("the join token has {found} characters where {wanted} belong: copy it whole, or make a new one")]
     Length {
-        /// Found behind the prefix.
+        /// The number of characters after the prefix.
         found: usize,
-        /// Wanted.
         wanted: usize,
     },
     /// A character was changed.
     #[error("the join token was changed on its way (its checksum does not hold): copy it again, or make a new one")]
     Damaged,
-    /// It is for another.
     #[error("this join token is for {}, {}'s is needed: `ctl token create {wanted}`", one(found), one(wanted))]
-    Kind {
-        /// What it is for.
-        found: &'static str,
-        /// What is needed.
-        wanted: &'static str,
-    },
+    Kind { found: &'static str, wanted: &'static str },
 }
 
-/// A kind with its article.
+/// Prefixes a token kind with "a" or "an".
 fn one(kind: &str) -> String {
     if kind == "server" { format!("a {kind}") } else { format!("an {kind}") }
 }
@@ -87,7 +76,7 @@ impl TokenKind {
 // === impl JoinToken ===
 
 impl JoinToken {
-    /// Reads a token that must be of a kind.
+    /// Parses a token and checks that it is of the `wanted` kind.
     pub fn read(text: &str, wanted: TokenKind) -> Result<JoinToken, TokenError> {
         let token: JoinToken = text.parse()?;
         if token.kind != wanted {
@@ -96,7 +85,7 @@ impl JoinToken {
         Ok(token)
     }
 
-    /// The text, whole: for the one who joins and nobody else.
+    /// The full token text, including the secret. Never log it.
     pub fn reveal(&self) -> String {
         let mut body = Vec::with_capacity(BODY_BYTES);
         body.extend_from_slice(&self.cluster.0.to_be_bytes());

@@ -1,28 +1,28 @@
-//! Where a program writes what happens to it: standard error, a line for each event.
+//! Logging setup for all programs: one line per event on standard error.
 //!
-//! Colours only on a terminal. What others wrote cannot steer the terminal of whoever reads the lines later.
+//! Colours are used only on a terminal. Control characters are escaped to prevent terminal injection.
 
 use std::io::{self, IsTerminal, Write};
 use tracing_subscriber::EnvFilter;
 
-/// Opens it; WHERRY_LOG says what is written, else `usual`. Does nothing when there is one already, as in tests.
+/// Installs the logger with the filter in WHERRY_LOG, or else `usual`. Does nothing if one is already installed.
 pub fn open(usual: &str) {
     let filter = EnvFilter::try_from_env("WHERRY_LOG").unwrap_or_else(|_| EnvFilter::new(usual));
     let journal = tracing_subscriber::fmt().with_env_filter(filter);
     let _ = if io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none() {
         journal.with_writer(io::stderr).try_init()
     } else {
-        // Whole lines are looked through at once: by the library it is done letter by letter, of thousands of lines a second.
+        // `Plain` scans whole lines; tracing's per-character sanitizer is too slow for thousands of lines a second.
         journal.with_ansi(false).with_ansi_sanitization(false).with_writer(|| Plain(io::stderr())).try_init()
     };
 }
 
-/// Lines without control characters but their ends and tabs.
+/// A writer that escapes all control characters except newline and tab.
 struct Plain<W>(W);
 
-/// Does this byte begin something that could steer a terminal?
+/// Whether this byte may start a control character.
 fn is_suspicious(byte: u8) -> bool {
-    // 0xC2 begins the letters from U+0080 on, the first 32 of which steer, too.
+    // 0xC2 is the first UTF-8 byte of the C1 control characters, U+0080 to U+009F.
     (byte < b' ' && !matches!(byte, b'\n' | b'\t')) || byte == 0x7F || byte == 0xC2
 }
 

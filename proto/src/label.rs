@@ -1,25 +1,18 @@
-//! Labels and names in Docker: the contract between agents, their successors and people.
+//! The Docker labels and names that the agent sets. Later agent versions and users rely on them.
 
 use crate::digest::short_hash;
 use crate::id::{ClusterId, ServiceKey, Slot};
 
 /// Version of this set of labels.
 pub const VERSION: &str = "1";
-/// Labels' version.
+/// The label that holds `VERSION`.
 pub const LABELS: &str = "wherry.labels";
-/// Cluster id.
 pub const CLUSTER: &str = "wherry.cluster";
-/// Epoch.
 pub const EPOCH: &str = "wherry.epoch";
-/// Node id.
 pub const NODE: &str = "wherry.node";
-/// Project.
 pub const PROJECT: &str = "wherry.project";
-/// Service.
 pub const SERVICE: &str = "wherry.service";
-/// Slot.
 pub const SLOT: &str = "wherry.slot";
-/// Task.
 pub const TASK: &str = "wherry.task";
 /// Generation of the service.
 pub const GENERATION: &str = "wherry.generation";
@@ -27,7 +20,7 @@ pub const GENERATION: &str = "wherry.generation";
 pub const CONTAINER: &str = "wherry.container";
 /// Hash of the container's spec.
 pub const SPEC_HASH: &str = "wherry.spec-hash";
-/// Of a volume without a name: the path inside at which its slot's containers have it.
+/// On an anonymous volume: its mount path in the container.
 pub const PATH: &str = "wherry.path";
 
 /// `PROJECT-SERVICE-SLOT`.
@@ -35,8 +28,7 @@ pub fn container_name(service: &ServiceKey, slot: Slot) -> String {
     format!("{}-{}-{}", service.project, service.service, slot)
 }
 
-/// Name in Docker of a volume that the manifest gives none: `PROJECT_SERVICE-SLOT_DIRECTORY-` and digits that no other
-/// cluster, slot or path has.
+/// The Docker name of an anonymous volume: `PROJECT_SERVICE-SLOT_DIRECTORY-HASH`, unique per cluster, slot and path.
 pub fn volume_name(cluster: ClusterId, service: &ServiceKey, slot: Slot, path: &str) -> String {
     let last = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
     let is_fine = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
@@ -45,7 +37,7 @@ pub fn volume_name(cluster: ClusterId, service: &ServiceKey, slot: Slot, path: &
     format!("{}_{}-{slot}_{directory}-{}", service.project, service.service, &digits[..8])
 }
 
-/// Characters of a directory's name that a volume is called after.
+/// Maximum characters of the mount directory's name used in a volume name.
 const DIRECTORY_MAX: usize = 32;
 
 #[cfg(test)]

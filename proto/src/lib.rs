@@ -1,6 +1,6 @@
-//! The shared words: plain vocabulary types, and the wire generated from `wherry/v1/*.proto`.
+//! Types shared by server, agent and ctl: plain domain types, and gRPC code generated from `wherry/v1/*.proto`.
 //!
-//! The vocabulary knows nothing of the wire; `convert` is the only place where both meet.
+//! The domain types do not depend on protobuf; `convert` translates between the two.
 
 pub mod assignment;
 pub mod build;
@@ -28,14 +28,13 @@ pub mod revision;
 pub mod spec;
 pub mod task_state;
 
-/// Metadata of a reading call that any server answers from what it knows itself, be it old. Of `Control.GetSnapshot`.
+/// Request metadata for `Control.GetSnapshot`: answer from the local State, even if stale, instead of the leader's.
 pub const STALE: &str = "wherry-stale";
 
-/// Metadata of a refusal that tells an agent that its node was removed from the cluster: epoch and revision of the State that
-/// says so, as `1 4711`.
+/// Error metadata telling an agent that its node was removed. The value is State's epoch and revision, as `1 4711`.
 pub const NODE_REMOVED: &str = "wherry-node-removed";
 
-/// The wire, generated. Its documentation is in the `.proto` files.
+/// Generated protobuf and gRPC code, documented in the `.proto` files.
 #[allow(missing_debug_implementations, clippy::all)]
 pub mod v1 {
     tonic::include_proto!("wherry.v1");
@@ -43,7 +42,7 @@ pub mod v1 {
     pub const DESCRIPTOR: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/wherry_v1.bin"));
 }
 
-/// The paths of all calls that an encoded file descriptor set has, such as `/wherry.v1.Control/Why`. None if it is none.
+/// All gRPC method paths in an encoded descriptor set, such as `/wherry.v1.Control/Why`; empty if it is invalid.
 pub fn methods(descriptor: &[u8]) -> Vec<String> {
     use prost::Message;
     let Ok(set) = prost_types::FileDescriptorSet::decode(descriptor) else { return Vec::new() };

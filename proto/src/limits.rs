@@ -20,15 +20,15 @@ pub const RELEASES_KEPT: usize = 10;
 pub const EVENTS_KEPT: usize = 10_000;
 /// Changes kept in the audit: three months of a hundred a day.
 pub const AUDIT_CHANGES_KEPT: usize = 10_000;
-/// Secrets given that are kept in the audit.
+/// Secret accesses kept in the audit log.
 pub const AUDIT_READS_KEPT: usize = 10_000;
-/// Refusals kept in the audit: fewer, for anybody with a certificate can make them.
+/// Denied calls kept in the audit log; fewer, because anyone with a certificate can cause them.
 pub const AUDIT_REFUSALS_KEPT: usize = 1_000;
-/// Refusals to one caller that are noted within a minute; the others are counted.
+/// Denied calls audited per caller and minute; the rest are only counted.
 pub const AUDIT_REFUSALS_PER_MINUTE: u32 = 10;
-/// Characters of one text in a record of the audit.
+/// Characters per field of an audit record.
 pub const AUDIT_TEXT_MAX: usize = 200;
-/// Records in one answer.
+/// Audit records per response.
 pub const AUDIT_ANSWER_MAX: usize = 5_000;
 /// Client sessions whose outcomes are remembered.
 pub const CLIENT_SESSIONS_KEPT: usize = 10_000;
@@ -36,7 +36,7 @@ pub const CLIENT_SESSIONS_KEPT: usize = 10_000;
 pub const OUTCOMES_PER_SESSION_KEPT: usize = 64;
 /// Seconds by which a client's clock may be ahead of the leader's: what is further in the future is refused.
 pub const CLIENT_AHEAD_MAX_S: u64 = 3_600;
-/// Seconds for which clients send a change again that was not answered.
+/// How long clients keep retrying an unanswered change, in seconds.
 pub const RESENT_WITHIN_S: u64 = 60;
 /// Commands in one log entry.
 pub const BATCH_MAX_COMMANDS: usize = 1024;
@@ -44,13 +44,13 @@ pub const BATCH_MAX_COMMANDS: usize = 1024;
 pub const BATCH_MAX_BYTES: usize = 512 * 1024;
 /// Bytes of one message between servers: several log entries.
 pub const PEER_MESSAGE_MAX_BYTES: usize = 16 << 20;
-/// Bytes of one gRPC message on any door.
+/// Bytes of one gRPC message from an operator or agent.
 pub const MESSAGE_MAX_BYTES: usize = 8 << 20;
-/// Milliseconds a node may be silent before it is lost.
+/// Milliseconds without a heartbeat before a node is marked down.
 pub const LEASE_MS: u64 = 3_000;
 /// Milliseconds between an agent's heartbeats: three fit into a lease.
 pub const HEARTBEAT_MS: u64 = 1_000;
-/// Milliseconds an address rests after its task's stop is confirmed.
+/// Milliseconds before a stopped task's IP address may be reused.
 pub const ADDRESS_REST_MS: u64 = 60_000;
 /// First delay of a restart that backs off, in milliseconds. The very first restart has none.
 pub const RESTART_BACKOFF_FIRST_MS: u64 = 100;
@@ -65,15 +65,15 @@ pub const DNS_TTL_S: u32 = 1;
 /// Grace before SIGKILL when the manifest does not say, in milliseconds (Compose's default).
 pub const STOP_GRACE_DEFAULT_MS: u64 = 10_000;
 
-/// Time that a command after a container's start may take, in milliseconds: one that hangs is told at some time.
+/// Timeout for a `post_start` hook, so that a hung one is eventually reported.
 pub const POST_START_MAX_MS: u64 = 3_600_000;
 
-/// A task that another replaces is out of discovery for so long before it is asked to stop, in milliseconds: answers
-/// given before live for a second (their TTL), and connections begun on them must find somebody.
+/// How long a replaced task is out of service discovery before it is stopped. Cached DNS answers live for a second, and
+/// connections based on them must still succeed.
 pub const DRAIN_DEFAULT_MS: u64 = 2_000;
-/// A new task must stay ready for so long before its slot counts as done, in milliseconds (Swarm's `monitor`).
+/// How long a new task must stay ready before its slot counts as updated (Swarm's `monitor`).
 pub const UPDATE_MONITOR_DEFAULT_MS: u64 = 5_000;
-/// A started task of an update must be ready within so long, in milliseconds; `start_period` is added.
+/// How long a new task of an update may take to become ready after starting; `start_period` is added.
 pub const UPDATE_DEADLINE_DEFAULT_MS: u64 = 120_000;
 
 /// Labels that an operator may give one node: all of them are in every snapshot of State.
@@ -90,5 +90,5 @@ pub const REMOVED_SERVERS_KEPT: usize = 1_000;
 /// Nodes that were removed and are remembered: 8 bytes each in every snapshot of State.
 pub const REMOVED_NODES_KEPT: usize = 1_000;
 
-/// Longest text of a join token with what stands around it, in bytes: what is longer is another file.
+/// Maximum size of a join token file, including whitespace. Anything larger is the wrong file.
 pub const JOIN_TOKEN_MAX_BYTES: usize = 4 * 1024;

@@ -1,4 +1,4 @@
-//! Containers' output on the wire: many lines in one message, and how far a container's output was read.
+//! Batches of container log lines, and read positions for resuming a log stream.
 //!
 //! Agents fill the messages, servers merge them, ctl prints them. What is read again after a broken connection overlaps with
 //! what was read before; `LogPosition` tells where the new lines begin.
@@ -7,26 +7,23 @@ use std::ops::Range;
 
 use crate::v1;
 
-/// What is read again before the last line, in nanoseconds: the lines of stdout and stderr may stand in another order than
-/// their times.
+/// How far before the last line a resumed stream starts, because stdout and stderr lines may be out of time order.
 const OVERLAP_NS: u64 = 1_000_000_000;
 const NS_IN_MS: u64 = 1_000_000;
 
-/// A line with its end, or a part of a long one.
+/// A log line including its newline, or a fragment of a long line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Line<'a> {
-    /// When the engine read it, in nanoseconds since 1970.
+    /// Docker's timestamp for the line.
     pub at_unix_ns: u64,
     /// From stderr rather than stdout.
     pub stderr: bool,
-    /// As written.
     pub bytes: &'a [u8],
 }
 
 // === impl LogLines ===
 
 impl v1::LogLines {
-    /// Adds a line.
     pub fn push(&mut self, line: Line<'_>) {
         self.data.extend_from_slice(line.bytes);
         self.lengths.push(u32::try_from(line.bytes.len()).unwrap_or(u32::MAX));
@@ -34,7 +31,7 @@ impl v1::LogLines {
         self.stderr.push(line.stderr);
     }
 
-    /// The lines, in order. What does not fit together is left out.
+    /// Iterates over the lines. Stops early if the lengths do not match the data.
     pub fn lines(&self) -> impl Iterator<Item = Line<'_>> {
         let mut rest = self.data.as_slice();
         let marks = self.lengths.iter().zip(&self.at_unix_ns).zip(&self.stderr);
@@ -45,7 +42,7 @@ impl v1::LogLines {
         })
     }
 
-    /// Some of the lines, and the bytes that these are.
+    /// A sub-batch with the given range of lines; `bytes` is their range in `data`.
     pub fn part(&self, lines: Range<usize>, bytes: Range<usize>) -> v1::LogLines {
         v1::LogLines {
             source: self.source.clone(),
@@ -60,7 +57,7 @@ impl v1::LogLines {
 }
 
 impl v1::LogChunk {
-    /// Its lines; one of an earlier release has a single one, with its time in milliseconds.
+    /// The chunk's batches. Older releases send one line per chunk, with a timestamp in milliseconds.
     pub fn into_lines(self) -> Vec<v1::LogLines> {
         if !self.lines.is_empty() || self.data.is_empty() {
             return self.lines;
@@ -72,8 +69,8 @@ impl v1::LogChunk {
     }
 }
 
-/// How far a stream was read: the latest time of a line, and how many lines were read since the first one of that time, that one
-/// included. Usually one; more if several have the same time, or if the clock was set back.
+/// The read position in stdout or stderr: the latest timestamp, and the number of lines read from the first line with
+/// that timestamp on. Usually 1; more if timestamps repeat or the clock was set back.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Mark {
     at_unix_ns: u64,
@@ -83,32 +80,32 @@ struct Mark {
 /// How far one container's output was read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogPosition {
-    /// Of stdout and of stderr; `None`: nothing was read yet.
+    /// The positions in stdout and stderr; `None` if nothing was read yet.
     marks: Option<[Mark; 2]>,
 }
 
-/// Tells the lines that were read before from those that come behind them.
+/// Filters out already delivered lines when a log stream is resumed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Resumption {
-    /// What is left to leave out, of each stream.
+    /// The lines still to skip, for stdout and stderr.
     left: [Option<Mark>; 2],
-    /// The line of the latest time has come.
+    /// Whether the marked timestamp has been reached, for stdout and stderr.
     is_found: [bool; 2],
 }
 
 // === impl LogPosition ===
 
 impl LogPosition {
-    /// All that was wanted of before this moment was read (0: which one is not known).
+    /// If no line was read yet, sets the position to `at_unix_ms`. Ignores 0, which means unknown.
     pub fn begin(&mut self, at_unix_ms: u64) {
         if self.marks.is_none() && at_unix_ms > 0 {
             self.marks = Some([Mark { at_unix_ns: at_unix_ms.saturating_mul(NS_IN_MS), lines: 0 }; 2]);
         }
     }
 
-    /// A line was read.
+    /// Advances the position past `line`.
     pub fn read(&mut self, line: Line<'_>) {
-        // What stands before the first line that was read was not asked for, of either stream.
+        // The first line sets the start for both streams: nothing earlier was requested.
         let first = Mark { at_unix_ns: line.at_unix_ns, lines: 0 };
         let mark = &mut self.marks.get_or_insert([first; 2])[usize::from(line.stderr)];
         if line.at_unix_ns > mark.at_unix_ns {
@@ -117,18 +114,17 @@ impl LogPosition {
         mark.lines += 1;
     }
 
-    /// Since when the output is to be read again, in milliseconds since 1970.
+    /// The timestamp to resume from, including the overlap.
     pub fn since_unix_ms(&self) -> Option<u64> {
         let latest = self.marks?.iter().map(|mark| mark.at_unix_ns).max()?;
         Some(latest.saturating_sub(OVERLAP_NS) / NS_IN_MS)
     }
 
-    /// What tells the new lines, when it is read again.
+    /// A filter that skips the lines already read when resuming from this position.
     pub fn resumption(&self) -> Resumption {
         Resumption { left: self.marks.map_or([None; 2], |marks| marks.map(Some)), is_found: [false; 2] }
     }
 
-    /// On the wire.
     pub fn on_wire(&self, task: u64) -> v1::LogPosition {
         let [out, err] = self.marks.unwrap_or_default();
         v1::LogPosition {
@@ -141,7 +137,6 @@ impl LogPosition {
         }
     }
 
-    /// From the wire.
     pub fn of_wire(wire: &v1::LogPosition) -> LogPosition {
         let marks = [
             Mark { at_unix_ns: wire.stdout_unix_ns, lines: wire.stdout_lines },
@@ -154,7 +149,7 @@ impl LogPosition {
 // === impl Resumption ===
 
 impl Resumption {
-    /// Was this line not read before? To be asked of each line, in order.
+    /// Whether the line has not been delivered yet. Call for every line, in order.
     pub fn is_new(&mut self, line: Line<'_>) -> bool {
         let stream = usize::from(line.stderr);
         let Some(mark) = &mut self.left[stream] else { return true };
@@ -173,7 +168,7 @@ impl Resumption {
         }
     }
 
-    /// Is there nothing left to leave out?
+    /// Whether the overlap has been passed, so that all further lines are new.
     pub fn is_over(&self) -> bool {
         self.left == [None; 2]
     }
@@ -207,8 +202,7 @@ mod tests {
         assert!(v1::LogChunk::default().into_lines().is_empty());
     }
 
-    /// Wherever the reading breaks, what is read again goes on with the next line, also among lines of one time, lines whose
-    /// times are not in order, and after the clock was set back.
+    /// Resuming continues at the next line, even with equal or unordered timestamps or after the clock was set back.
     #[test]
     fn what_is_read_again_goes_on_behind_the_last_line() {
         let s = OVERLAP_NS;

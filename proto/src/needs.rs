@@ -1,8 +1,7 @@
-//! What a container needs of its node beyond the ordinary: what the node's own policy must allow, and what its engine and
-//! its agent must be able to do.
+//! A container's special requirements: permissions that the node must grant, and Docker or agent features it needs.
 //!
-//! Pure judgement, said once for all: placement asks it of the features a node announces, and the agent asks it again
-//! before it makes a container, because the decision is the node's. Never looks at a host: paths are taken by the letter.
+//! Pure. The scheduler checks them against a node's announced features, and the agent checks again before creating the
+//! container, because the node has the final say. Paths are compared as text, without looking at the host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +9,7 @@ use std::str::FromStr;
 
 use crate::spec::{ContainerSpec, Hooks, Isolation, Mount, MountSource, Namespace, VolumeSpec};
 
-/// What a container has without asking: Docker's default set but NET_RAW, with which it could speak as its neighbours.
+/// Docker's default capabilities minus NET_RAW, which would let a container spoof its neighbours.
 const DEFAULT_CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -30,7 +29,7 @@ const DEFAULT_CAPABILITIES: [&str; 13] = [
 /// Lets a process write packets of any kind and sender, ARP too: dropped unless it is asked for and allowed.
 pub const NET_RAW: &str = "NET_RAW";
 
-/// Sockets by which a container could have any other container made, a privileged one too.
+/// Container runtime sockets. Access to one allows creating any container, including a privileged one.
 const ENGINE_SOCKETS: [&str; 4] = [
     "/var/run/docker.sock",
     "/run/docker.sock",
@@ -38,13 +37,13 @@ const ENGINE_SOCKETS: [&str; 4] = [
     "/run/containerd/containerd.sock",
 ];
 
-/// File systems that `local` volumes are made of and that hold nothing of the host.
+/// File system types for `local` volumes that expose no host data.
 const FOREIGN_FILE_SYSTEMS: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"];
 
-/// Mount options by which `device` is a path of the host, whatever `type` says.
+/// Mount options that make `device` a host path, regardless of `type`.
 const HOST_PATH_OPTIONS: [&str; 4] = ["bind", "rbind", "move", "remount"];
 
-/// Something that only a node itself can allow (`agent --allow`). By default it allows nothing.
+/// A privilege that a node must grant with `agent --allow`. None is granted by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Permission {
     /// `privileged: true`, of a container or of a hook.
@@ -57,9 +56,9 @@ pub enum Permission {
     NetRaw,
     /// `security_opt` that may take protection away.
     SecurityOpt,
-    /// A mount of any path of the host, also by a volume's options or its driver.
+    /// Mounting any host path, directly or through a volume's options or driver.
     HostPaths,
-    /// A mount by which the engine's socket can be reached.
+    /// A mount that exposes the Docker or containerd socket.
     EngineSocket,
     /// `pid: host`.
     HostPid,
@@ -73,12 +72,12 @@ pub enum Permission {
     HostCgroup,
 }
 
-/// Something that not every agent or engine can do.
+/// A feature that older agents or Docker versions lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Ability {
-    /// The agent knows the keys of a container that came after the first version; an earlier one would overlook them.
+    /// The agent supports the container fields added after the first version; an older one would ignore them.
     ContainerKeys,
-    /// The agent knows those that State has since version 10: hooks, device requests, drivers of volumes.
+    /// The agent supports the fields added in State version 10: hooks, device requests, volume drivers.
     LaterContainerKeys,
     /// The engine mounts a part of a volume: Docker Engine 26.0 (API 1.45).
     VolumeSubpath,
@@ -90,19 +89,19 @@ pub enum Ability {
     ImageMounts,
 }
 
-/// What a node lacks for a container. Its text says so in one sentence, with the remedy.
+/// Why a node cannot run a container. `Display` gives the reason and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lack {
-    /// The node's policy does not allow it: what is asked for, in the manifest's words, and what must be allowed.
+    /// The missing permissions, each with the Compose setting that needs it.
     Permission(Vec<(Permission, String)>),
-    /// Its engine or its agent cannot do it.
+    /// The node's Docker or agent is too old.
     Ability(Ability),
 }
 
 /// The project's volumes by the manifest's names.
 pub type Volumes = BTreeMap<String, VolumeSpec>;
 
-/// What a node with these features lacks for a container; `None`: nothing. `sockets`: further ones of its engine.
+/// Why a node with these features cannot run the container, if it cannot. `sockets` adds to `ENGINE_SOCKETS`.
 pub fn lack(
     container: &ContainerSpec,
     volumes: &Volumes,
@@ -121,7 +120,7 @@ pub fn lack(
     abilities(container, volumes).into_iter().find(|ability| !has(ability.feature())).map(Lack::Ability)
 }
 
-/// What the container asks for that a node must allow, in the manifest's words.
+/// The permissions that the container needs, each with the Compose setting that needs it.
 pub fn asks(container: &ContainerSpec, volumes: &Volumes, sockets: &[&str]) -> Vec<(Permission, String)> {
     let mut asks = Vec::new();
     if container.isolation != Isolation::default() {
@@ -147,14 +146,14 @@ fn host_path(path: &str, sockets: &[&str], asks: &mut Vec<(Permission, String)>)
     if reaches_a_socket(path, sockets) {
         asks.push((Permission::EngineSocket, format!("the host path {path}, by which the engine can be told")));
     }
-    // Who may mount the socket itself need not be allowed every other path.
+    // Mounting just the socket needs only `EngineSocket`, not `HostPaths`.
     if !is_a_socket(path, sockets) {
         asks.push((Permission::HostPaths, format!("the host path {path}")));
     }
 }
 
-/// A volume that is made here may be a path of the host by another name. What is not known to hold nothing of the host is
-/// taken for one: a disk by its device, an overlay of directories, whatever another driver mounts.
+/// A volume can be a host path in disguise. Anything not known to be safe (a block device, an overlay, another driver)
+/// therefore needs `HostPaths`.
 fn volume(name: &str, volume: &VolumeSpec, sockets: &[&str], asks: &mut Vec<(Permission, String)>) {
     if volume.external {
         return;
@@ -209,7 +208,7 @@ fn isolation(isolation: &Isolation, asks: &mut Vec<(Permission, String)>) {
     }
 }
 
-/// Whether a security option may take protection away. A profile of one's own may allow anything: nobody reads it here.
+/// Whether a security option may weaken isolation. Custom profiles are not parsed, so they are assumed to.
 fn may_weaken(option: &str) -> bool {
     let (key, value) = option.split_once(['=', ':']).unwrap_or((option, ""));
     match key {
@@ -272,7 +271,7 @@ fn abilities(container: &ContainerSpec, volumes: &Volumes) -> Vec<Ability> {
     abilities
 }
 
-/// Whether the container or a volume of it says anything that came with version 10 of State.
+/// Whether the container or its volumes use a field added in State version 10.
 fn has_latest_keys(c: &ContainerSpec, volumes: &Volumes) -> bool {
     let in_mount = |mount: &Mount| match &mount.source {
         MountSource::Volume { name, .. } => {
@@ -287,7 +286,7 @@ fn has_latest_keys(c: &ContainerSpec, volumes: &Volumes) -> bool {
         || c.mounts.iter().any(in_mount)
 }
 
-/// Whether the container says anything that the first version could not say.
+/// Whether the container uses a field added after the first version.
 fn has_later_keys(c: &ContainerSpec) -> bool {
     let in_mount = |mount: &Mount| match &mount.source {
         MountSource::Volume { nocopy, subpath, .. } => *nocopy || subpath.is_some(),
@@ -310,7 +309,7 @@ fn has_later_keys(c: &ContainerSpec) -> bool {
 // === impl Permission ===
 
 impl Permission {
-    /// All of them, in the order of their words in help and documents.
+    /// All permissions, in the order used in help and documentation.
     pub const ALL: [Permission; 12] = [
         Permission::Privileged,
         Permission::Devices,
@@ -326,13 +325,13 @@ impl Permission {
         Permission::HostCgroup,
     ];
 
-    /// Its word in `--allow`.
+    /// The permission's name in `--allow`.
     pub fn word(self) -> &'static str {
-        // The feature is the word with a prefix.
+        // The feature name is `allow.` followed by the permission's name.
         self.feature().trim_start_matches("allow.")
     }
 
-    /// The feature by which a node says that it allows it.
+    /// The feature that a node announces when it grants this permission.
     pub fn feature(self) -> &'static str {
         match self {
             Permission::Privileged => "allow.privileged",
@@ -370,7 +369,7 @@ impl fmt::Display for Permission {
 // === impl Ability ===
 
 impl Ability {
-    /// The feature by which a node says that it has it.
+    /// The feature that a node announces when it has this ability.
     pub fn feature(self) -> &'static str {
         match self {
             Ability::ContainerKeys => "container-keys",

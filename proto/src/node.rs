@@ -1,4 +1,4 @@
-//! What a node says of itself.
+//! The facts and conditions that an agent reports about its node.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,14 +10,13 @@ use crate::spec::PortSpec;
 /// Feature of an agent: it honours `Desired::Prepare`.
 pub const FEATURE_PREPARE: &str = "prepare";
 
-/// A node's fingerprint: who it is and what it has.
+/// A node's identity, versions and capacity, also called its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeInfo {
     pub id: NodeId,
     /// Its host name; unique enough for people, not used for identity.
     pub hostname: String,
-    /// Version of its agent.
     pub agent_version: String,
     /// Version of its Docker Engine.
     pub engine_version: String,
@@ -25,31 +24,31 @@ pub struct NodeInfo {
     pub os: String,
     /// `x86_64`, `aarch64`.
     pub arch: String,
-    /// Thousandths of a processor it has.
+    /// CPU capacity in millicores.
     pub cpu_millis: u64,
-    /// Bytes of memory it has.
+    /// Total memory.
     pub memory_bytes: u64,
     /// Addresses of the host that others reach it by.
     pub addresses: Vec<IpAddr>,
-    /// The operator's labels.
+    /// Labels from the agent's command line.
     pub labels: BTreeMap<String, String>,
-    /// What it can do beyond the first release; placement avoids nodes that lack what is needed.
+    /// Optional features and granted permissions. The scheduler skips nodes that lack one that a task needs.
     pub features: BTreeSet<String>,
 }
 
-/// What a node found that is not about one task.
+/// Node-level status that does not belong to any one task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct NodeConditions {
     /// Why its Docker Engine cannot be used now; empty when it can.
     pub engine_problem: String,
-    /// Published ports and what became of them.
+    /// The bind status of each published port.
     pub forwards: Vec<ForwardStatus>,
-    /// Containers with our label that no set mentions.
+    /// Orphans: containers with Wherry's labels that are not in the node's assignment set.
     pub strangers: Vec<Stranger>,
     /// Docker names of volumes it removed on request.
     pub removed_volumes: Vec<String>,
-    /// Why its containers get no answer when they ask for names; empty when they do.
+    /// Why DNS does not work for the node's containers; empty if it works.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub names_problem: String,
 }
@@ -59,7 +58,7 @@ pub struct NodeConditions {
 #[serde(deny_unknown_fields)]
 pub struct ForwardStatus {
     pub service: ServiceKey,
-    /// As written.
+    /// The port as specified in the manifest.
     pub port: PortSpec,
     /// Port really bound; 0 when it could not be.
     pub bound: u16,
@@ -67,17 +66,15 @@ pub struct ForwardStatus {
     pub problem: String,
 }
 
-/// A container with our label that no set mentions.
+/// An orphan: a container with Wherry's labels that is not in the node's assignment set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stranger {
-    /// Docker's id.
     pub container_id: String,
     pub name: String,
-    /// The task its label names.
+    /// The task id from the container's labels.
     pub task: TaskId,
-    /// Its service by its label.
+    /// The service from the container's labels.
     pub service: ServiceKey,
-    /// It runs.
     pub running: bool,
 }

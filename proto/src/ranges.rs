@@ -7,7 +7,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
-/// An IPv4 net such as `10.210.0.0/16`; bits behind the prefix are always zero. Travels as text.
+/// An IPv4 network such as `10.210.0.0/16`, with all host bits zero. Serialized as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Cidr {
@@ -20,22 +20,15 @@ pub struct Cidr {
 pub enum CidrError {
     /// Not of the form `A.B.C.D/N`.
     #[error("`{text}` is not an IPv4 net: write it as `10.210.0.0/16`")]
-    Malformed {
-        /// The text as given.
-        text: String,
-    },
+    Malformed { text: String },
     /// The prefix is longer than an address.
     #[error("prefix length {prefix} is not between 0 and 32")]
-    Prefix {
-        /// The length as given.
-        prefix: u8,
-    },
-    /// There are bits behind the prefix.
+    Prefix { prefix: u8 },
+    /// Host bits are set.
     #[error("`{text}` has bits set behind its prefix: write `{meant}`")]
     HostBits {
-        /// The text as given.
         text: String,
-        /// The net that contains it.
+        /// The same network with the host bits cleared.
         meant: Cidr,
     },
 }
@@ -73,7 +66,6 @@ impl Cidr {
         Cidr { address, prefix: 32 }
     }
 
-    /// Its first address.
     pub fn address(self) -> Ipv4Addr {
         self.address
     }
@@ -93,12 +85,10 @@ impl Cidr {
         Ipv4Addr::from(u32::from(self.address) | !mask(self.prefix))
     }
 
-    /// Is `address` in it?
     pub fn contains(self, address: Ipv4Addr) -> bool {
         u32::from(address) & mask(self.prefix) == u32::from(self.address)
     }
 
-    /// Is there an address in both?
     pub fn overlaps(self, other: Cidr) -> bool {
         self.contains(other.address) || other.contains(self.address)
     }
@@ -160,7 +150,7 @@ impl From<Cidr> for String {
     }
 }
 
-// === The choice ===
+// === Choosing the cluster's ranges ===
 
 /// The first pair of ranges of `prefix` bits (16 to 30) that overlaps nothing in `used`: 10.210 and 10.211, 10.212 and
 /// 10.213, and so on up to 10.254 and 10.255. A net of prefix 0 in `used`, a default route, says nothing and is skipped.

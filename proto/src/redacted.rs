@@ -1,4 +1,4 @@
-//! Messages that carry keys, as they are shown where something is debugged: without them.
+//! `Debug` implementations that omit the keys from messages that carry them.
 
 use crate::v1::{EnrolResponse, FetchSealingKeyResponse};
 use std::fmt::{Debug, Formatter, Result};

@@ -1,11 +1,11 @@
-//! Counters that only move forward, and the two clocks.
+//! Revision and epoch counters, and the types for monotonic and wall time.
 //!
-//! Never reads a clock: time is an argument everywhere but in the shells.
+//! Never reads a clock: callers pass the time in.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The count of applied commands; also the version of whatever is projected from State.
+/// The number of commands applied to State. Also versions assignment sets and endpoint tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Revision(pub u64);
 

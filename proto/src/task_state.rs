@@ -1,6 +1,4 @@
-//! What an agent says of a task: phase, health, and the order in which one observation supersedes another.
-//!
-//! Never decides anything: judgements are the engines'.
+//! The task status that an agent reports, and the rule for when one report supersedes another.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -8,7 +6,7 @@ use std::fmt;
 
 use crate::revision::Wall;
 
-/// Where one incarnation of a task's container is. Forward-only within an incarnation.
+/// The lifecycle phase of a task's container. Only moves forward within one incarnation (start attempt).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
@@ -27,7 +25,7 @@ pub enum Phase {
     Exited,
     /// It could not be prepared or started; `message` says why.
     Failed,
-    /// Stopped because that was asked, and removed. Final for the task, whatever the incarnation.
+    /// Stopped on request and removed. Final for the task, in any incarnation.
     Stopped,
 }
 
@@ -58,11 +56,11 @@ impl fmt::Display for Phase {
     }
 }
 
-/// The judgement of a running container's checks.
+/// The result of a running container's health checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 #[serde(rename_all = "snake_case")]
 pub enum Health {
-    /// It has no check: running is ready.
+    /// There is no health check, so a running container is ready.
     #[default]
     None,
     /// No check succeeded yet.
@@ -89,12 +87,10 @@ impl Health {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct TaskStatus {
-    /// Which start of the task's container this is about, from 1; 0 before the first. Only orders: numbers are left out
-    /// where an agent cannot know what it told before, and a start that failed has one.
+    /// Numbers the container's start attempts from 1; 0 before the first. Only for ordering, not a restart count:
+    /// failed starts get a number, and a restarted agent may skip some.
     pub incarnation: u32,
-    /// Where that incarnation is.
     pub phase: Phase,
-    /// What its checks say.
     pub health: Health,
     /// Counted up by the agent with each change of this task: orders observations within an incarnation.
     pub sequence: u64,
@@ -115,40 +111,39 @@ pub struct TaskStatus {
     pub failures_in_a_row: u32,
     /// The last lines of its log, kept when it ended badly.
     pub last_log: Vec<String>,
-    /// What the engine could not do of what it was asked for when it made the container, in its words.
+    /// Docker's warnings from creating the container.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// How often a process of the task was started after its first: never more than it was. `None` where nobody counted:
-    /// agents of before do not, and State knows it since version 9.
+    /// The number of restarts; may undercount but never overcounts. `None` from older agents or State before version 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts: Option<u32>,
-    /// The volumes without a name that its container has: path inside to name in Docker. State knows them since version 10.
+    /// The container's anonymous volumes, from mount path to Docker name. Stored since State version 10.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volumes: BTreeMap<String, String>,
 }
 
 impl TaskStatus {
-    /// May discovery answer with it?
+    /// Whether the task may receive traffic.
     pub fn is_ready(&self) -> bool {
         self.phase == Phase::Running && matches!(self.health, Health::None | Health::Healthy)
     }
 
-    /// What its message is about is a command after its start (`post_start`), not a check.
+    /// Whether `message` describes a `post_start` hook rather than a health check.
     pub fn is_about_hooks(&self) -> bool {
         self.message.starts_with("post_start")
     }
 
-    /// Why it is unhealthy, in words.
+    /// Explains to users why the task is unhealthy.
     pub fn unhealthy_words(&self) -> String {
         if self.is_about_hooks() {
             return self.message.clone();
         }
-        // Agents say so themselves where the words stand alone.
+        // Strip the agent's own prefix to avoid saying it twice.
         let cause = self.message.strip_prefix("health check failed: ").unwrap_or(&self.message);
         format!("its health check fails: {cause}")
     }
 
-    /// Restarts as people are told them. Where nobody counted, incarnations stand for them.
+    /// The restart count to display; estimated from `incarnation` if the agent reports none.
     pub fn restarts_told(&self) -> u32 {
         self.restarts.unwrap_or(self.incarnation.saturating_sub(1))
     }

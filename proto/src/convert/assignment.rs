@@ -1,6 +1,6 @@
-//! What one node should run, to the wire and back.
+//! Protobuf conversions for a node's assignment set.
 //!
-//! A set that names a task twice is refused whole, so that no half of it is ever obeyed. Never compares revisions.
+//! A set that lists a task twice is rejected as a whole, so that it is never partly applied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

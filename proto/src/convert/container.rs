@@ -1,7 +1,6 @@
-//! Containers to the wire and back: what they are made from, what they mount, how they are kept apart.
+//! Protobuf conversions for container specs, including mounts and isolation settings.
 //!
-//! Never fills in a default, but for fields that came after the first version: their absence means what it meant before
-//! they were there. Called by `convert::spec`.
+//! Only fields added after the first version get a default when absent, one that keeps the old behaviour.
 
 use super::{ConvertError, map_from, map_to, or_default, said};
 use crate::spec::{

@@ -1,6 +1,6 @@
-//! What discovery may answer, to the wire and back.
+//! Protobuf conversions for the service discovery table.
 //!
-//! On the wire a service's endpoints carry its key, here the key is the map's: so the pair is what converts.
+//! The protobuf message contains its service key while the domain type is a map value, so conversions use the pair.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::v1;
 
 mirror!(NamedPort { name: same, port: port, protocol: word });
 
-/// What an earlier version takes for `Starting` has a field beside the state, which that version passes over.
+/// `Running` is sent as `Starting` plus a separate `running` flag, which older versions ignore.
 impl From<EndpointState> for v1::EndpointState {
     fn from(state: EndpointState) -> Self {
         match state {

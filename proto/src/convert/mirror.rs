@@ -1,9 +1,9 @@
-//! Both directions of a message whose fields have the same names on both sides: one line for a field.
+//! `mirror!` generates both protobuf conversions for a struct whose field names match the message's.
 //!
-//! The word after a field's name says how its value is written: `same`; `word` (an enum), `word_or_default`, `word_if`;
-//! `text` (a name, an address), `text_if`, `texts`, `set`; `list` and `map` of messages; `message`, which must be there;
-//! `part`, which came after the first version and is not said while it has its default, `later`, which is always said;
-//! `strings`; `port`, `port_or_zero`; `digest`, `hex` (an id); `via(TO, FROM)` for what is special.
+//! Each field names its conversion: `same`; `word` (an enum), `word_or_default`, `word_if`; `text` (parsed string),
+//! `text_if`, `texts`, `set`; `list` and `map` of messages; `message` (required); `part` (optional, omitted when
+//! default); `later` (optional, always sent); `strings`; `port`, `port_or_zero`; `digest`; `hex` (an id); `via(TO,
+//! FROM)` (custom functions). The `_if` forms are for `Option` fields.
 
 macro_rules! mirror {
     ($name:ident { $($field:ident: $kind:ident $(($to:path, $from:path))?),+ $(,)? }) => {

@@ -1,7 +1,7 @@
-//! Vocabulary to wire and back: the only place where both meet.
+//! Conversions between the domain types and the generated protobuf types.
 //!
-//! To the wire never fails; from the wire everything is checked, and an error names the field by its path. Never
-//! judges what a value means (admission does) and never panics. Called by both doors, the agent and ctl.
+//! Encoding cannot fail. Decoding checks every field, never panics, and reports errors with the field's path. Semantic
+//! validation is left to admission. Used by the server, the agent and ctl.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -10,8 +10,7 @@ use std::str::FromStr;
 use crate::id::{BlobDigest, RequestId, ServiceKey};
 use crate::v1;
 
-/// Both directions of an enum whose variants have the same names on both sides. Numbers convert too, because that
-/// is how a message holds an enum.
+/// Generates both protobuf conversions for an enum with matching variant names, including prost's `i32` form.
 macro_rules! enumeration {
     ($name:ident { $($variant:ident),+ $(,)? }) => {
         impl From<&$name> for v1::$name {
@@ -57,13 +56,12 @@ mod status;
 #[cfg(test)]
 pub(crate) mod tests;
 
-/// Why a message from the wire has no meaning here.
+/// Why a protobuf message is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}{problem}", place(.field))]
 pub struct ConvertError {
-    /// Path of the field, such as `services.web.ports[0].target`; empty when it is about the whole.
+    /// Path of the field, such as `services.web.ports[0].target`; empty if the whole message is at fault.
     pub field: String,
-    /// What is wrong with it.
     pub problem: String,
 }
 
@@ -77,7 +75,7 @@ impl ConvertError {
         ConvertError { field: String::new(), problem: problem.to_string() }
     }
 
-    /// The same problem, seen from the message that holds the value as `outer`.
+    /// Prefixes the error's path with `outer`, the field name in the enclosing message.
     pub fn under(self, outer: impl Display) -> Self {
         let dot = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };
         ConvertError { field: format!("{outer}{dot}{}", self.field), problem: self.problem }
@@ -98,14 +96,14 @@ fn texts<T: Display>(items: impl IntoIterator<Item = T>) -> Vec<String> {
     items.into_iter().map(|item| item.to_string()).collect()
 }
 
-/// A part that the first version did not have: its default is not said.
+/// Encodes an optional sub-message, omitting it if it has its default value.
 fn said<'a, T: Default + PartialEq, W: From<&'a T>>(part: &'a T) -> Option<W> {
     (*part != T::default()).then(|| W::from(part))
 }
 
 // === from the wire ===
 
-/// An enumeration that the first version did not have: not said is the default.
+/// Decodes an enum added after the first version; 0 (unset) gives the default.
 fn number_or_default<T: Default + TryFrom<i32, Error = ConvertError>>(
     field: &str,
     number: i32,
@@ -113,7 +111,7 @@ fn number_or_default<T: Default + TryFrom<i32, Error = ConvertError>>(
     if number == 0 { Ok(T::default()) } else { enumerated(field, number) }
 }
 
-/// A message that the first version did not have: not said is the default.
+/// Decodes a sub-message added after the first version; absent gives the default.
 fn or_default<W, T: Default + TryFrom<W, Error = ConvertError>>(
     field: &str,
     wire: Option<W>,
@@ -121,18 +119,18 @@ fn or_default<W, T: Default + TryFrom<W, Error = ConvertError>>(
     wire.map_or_else(|| Ok(T::default()), |wire| T::try_from(wire).map_err(|e| e.under(field)))
 }
 
-/// A message that must be there. `field` is its name in the message that holds it.
+/// Decodes a required sub-message. `field` is its name, for errors.
 pub fn required<W, T: TryFrom<W, Error = ConvertError>>(field: &str, wire: Option<W>) -> Result<T, ConvertError> {
     let wire = wire.ok_or_else(|| ConvertError::new("is missing").under(field))?;
     T::try_from(wire).map_err(|e| e.under(field))
 }
 
-/// An enum as its message holds it.
+/// Decodes an enum from its protobuf number.
 pub fn enumerated<T: TryFrom<i32, Error = ConvertError>>(field: &str, number: i32) -> Result<T, ConvertError> {
     T::try_from(number).map_err(|e| e.under(field))
 }
 
-/// A name, an address: anything with a textual form.
+/// Parses a string field, such as a name or an address.
 pub fn parsed<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T, ConvertError> {
     text.parse().map_err(|e| ConvertError::new(format!("`{text}`: {e}")).under(field))
 }
@@ -145,7 +143,7 @@ pub fn hex_id<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T, Co
     parsed(field, text)
 }
 
-/// A blob's digest. Only hexadecimal digits pass, because rooms use it in file names.
+/// Validates a blob digest. Only hexadecimal digits are allowed, because digests are used in file names.
 pub fn blob_digest(field: &str, text: String) -> Result<BlobDigest, ConvertError> {
     if text.len() != 64 || !text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')) {
         return Err(ConvertError::new(format!("`{text}` is not 64 lower-case hexadecimal digits")).under(field));

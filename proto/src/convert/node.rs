@@ -1,4 +1,4 @@
-//! What a node says of itself, to the wire and back. Never judges whether a node is alive.
+//! Protobuf conversions for a node's facts and conditions.
 
 use super::{ConvertError, required};
 use crate::id::TaskId;

@@ -1,7 +1,6 @@
-//! Specs to the wire and back: projects, services and their parts but containers.
+//! Protobuf conversions for project and service specs. Containers are in `container`.
 //!
-//! Never fills in a default: what the sender did not say and must say is an error. Fields that came after the first
-//! version are the exception: their absence means what it meant before they were there.
+//! A missing field is an error, unless it was added after the first version; its default then keeps the old behaviour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -88,7 +87,7 @@ fn container_from(field: &str, wire: Option<v1::ContainerSpec>) -> Result<Arc<Co
     required(field, wire).map(Arc::new)
 }
 
-// Earlier senders do not say it; they mean the default.
+// Older senders omit `drain_ms`, which means the default.
 fn drain_to(drain_ms: &u64) -> Option<u64> {
     Some(*drain_ms)
 }
@@ -109,7 +108,7 @@ fn links_to(links: &BTreeMap<String, ServiceName>) -> BTreeMap<String, String> {
     links.iter().map(|(name, service)| (name.clone(), service.to_string())).collect()
 }
 
-/// Names for other services.
+/// Decodes `links`, a map from alias to service name.
 pub(super) fn links_from(
     field: &str,
     wire: BTreeMap<String, String>,

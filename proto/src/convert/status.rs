@@ -1,4 +1,4 @@
-//! An agent's observations of tasks, to the wire and back. Never judges their order: `TaskStatus::supersedes` does.
+//! Protobuf conversions for the task statuses that agents report.
 
 use super::{ConvertError, enumerated};
 use crate::revision::Wall;

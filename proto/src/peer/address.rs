@@ -1,4 +1,4 @@
-//! Addresses as people write them.
+//! Parses `HOST[:PORT]` server addresses given by users.
 
 use std::net::IpAddr;
 

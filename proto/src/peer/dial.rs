@@ -1,4 +1,4 @@
-//! A TLS connection to the first server that answers, on whichever of its addresses.
+//! TLS client connections to a cluster, with failover between server addresses.
 
 use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -25,53 +25,51 @@ use crate::identity::server_name;
 /// Time for one address to accept a connection and shake hands.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
-/// Whom a caller takes for the cluster.
+/// How the client verifies the server's certificate.
 #[derive(Debug, Clone)]
 pub enum Trust {
-    /// Who shows an authority whose certificate has this SHA-256, and a certificate issued by it.
+    /// The server's chain must include, and be signed by, a CA certificate with this SHA-256.
     Pin([u8; 32]),
-    /// Who shows a certificate issued by this authority (DER).
+    /// The server's certificate must be signed by this CA (DER).
     Authority(Vec<u8>),
 }
 
-/// What a caller shows of itself.
+/// A client's private key and certificate.
 #[derive(Debug)]
 pub struct Credentials {
     pub key: PrivateKey,
-    /// The certificate for it, DER.
+    /// The certificate in DER.
     pub certificate: Vec<u8>,
 }
 
-/// The servers of a cluster, from outside.
+/// A client's handle to a cluster's servers: addresses, credentials and the shared gRPC channel.
 #[derive(Debug)]
 pub struct Remote {
-    // Apart from the channel, which connects by it: what holds itself would never end, nor its connection.
+    // A separate `Arc`, because the channel's connector holds it; holding `Remote` would be a reference cycle.
     dial: Arc<Dial>,
-    /// Counts credentials.
+    /// Incremented whenever the credentials change.
     shown: watch::Sender<u64>,
-    /// Counts servers that were of no use.
+    /// Incremented on each failover to the next server.
     turn: AtomicU64,
-    /// The channel that all calls share, with the credentials and the turn it began with.
+    /// The shared channel, with the values of `shown` and `turn` when it was created.
     channel: Mutex<Option<((u64, u64), Channel)>>,
 }
 
-/// What a connection needs.
 #[derive(Debug)]
 struct Dial {
     addresses: Mutex<Addresses>,
     cluster: ClusterId,
     trust: Trust,
     mine: Mutex<Option<Arc<Credentials>>>,
-    /// Index of the address to begin with: the one that answered last, or the one behind one that did not.
+    /// Index of the address to try first: the last one that worked, or the one after a failure.
     next: AtomicUsize,
 }
 
-/// Where servers are.
 #[derive(Debug)]
 struct Addresses {
-    /// As the operator named them: these are tried first, and always.
+    /// Configured by the operator. Listed first and never dropped.
     named: Vec<String>,
-    /// As the cluster says.
+    /// Reported by the cluster.
     learned: Vec<String>,
 }
 
@@ -87,7 +85,7 @@ impl Addresses {
 // === impl Remote ===
 
 impl Remote {
-    /// Servers at these addresses, `HOST:PORT` each. Without credentials the caller is a stranger.
+    /// `addresses` are `HOST:PORT`. Without credentials the client connects anonymously.
     pub fn new(addresses: Vec<String>, cluster: ClusterId, trust: Trust, mine: Option<Credentials>) -> Remote {
         let mine = Mutex::new(mine.map(Arc::new));
         let addresses = Mutex::new(Addresses { named: addresses, learned: Vec::new() });
@@ -95,7 +93,7 @@ impl Remote {
         Remote { dial: Arc::new(dial), shown: watch::channel(0).0, turn: AtomicU64::new(0), channel: Mutex::default() }
     }
 
-    /// As a person reads it.
+    /// The addresses as a comma-separated list, for messages.
     pub fn shown(&self) -> String {
         self.addresses().join(", ")
     }
@@ -105,8 +103,7 @@ impl Remote {
         self.dial.addresses()
     }
 
-    /// The cluster says that its servers are there: tried from now on beside those that the operator named, in the place of
-    /// what it said before. Whether that is news.
+    /// Replaces the addresses learned from the cluster; configured ones stay. Returns true if they changed.
     pub fn learn(&self, servers: Vec<String>) -> bool {
         let mut addresses = self.dial.addresses.lock().unwrap_or_else(PoisonError::into_inner);
         let is_news = addresses.learned != servers;
@@ -114,19 +111,18 @@ impl Remote {
         is_news
     }
 
-    /// Connections made from now on show these.
+    /// Sets the credentials that new connections present.
     pub fn show(&self, mine: Credentials) {
         *self.dial.mine.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(mine));
         self.shown.send_modify(|count| *count += 1);
     }
 
-    /// Changes whenever other credentials are shown.
+    /// A watch channel that fires when the credentials change.
     pub fn shown_now(&self) -> watch::Receiver<u64> {
         self.shown.subscribe()
     }
 
-    /// The channel that calls share: it connects with the first one. Other credentials begin another channel; calls that are
-    /// under way end on the earlier one.
+    /// The shared, lazily connected channel. New credentials or a failover replace it; running calls keep the old one.
     pub fn channel(&self, endpoint: Endpoint) -> Channel {
         let now = (*self.shown.borrow(), self.turn());
         let mut kept = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
@@ -140,21 +136,20 @@ impl Remote {
         }
     }
 
-    /// Which server's turn it is, as a count: to be asked before a call that `pass_over` may follow.
+    /// The failover counter. Read it before a call, and give it to `pass_over` if the call fails.
     pub fn turn(&self) -> u64 {
         self.turn.load(Ordering::Relaxed)
     }
 
-    /// The server whose turn it was answers, and its answer is of no use: it was removed, or knows of no leader. Calls from now
-    /// on go to the next one, on another channel. Whoever else found out the same at that turn passes nobody over.
+    /// Fails over to the next server, because the current one was removed or knows no leader. Concurrent calls with the
+    /// same `turn` advance only once.
     pub fn pass_over(&self, turn: u64) {
         if self.turn.compare_exchange(turn, turn + 1, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
             self.dial.next.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// A channel with a connection of its own, for a stream whose reader may be slow: what waits on a connection counts for all
-    /// of its streams, and would hold up the others.
+    /// A channel with its own connection, so that a slow stream cannot use up the shared HTTP/2 flow-control window.
     pub fn new_channel(&self, endpoint: Endpoint) -> Channel {
         let dial = Arc::clone(&self.dial);
         endpoint.connect_timeout(self.connect_within()).connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
@@ -168,7 +163,7 @@ impl Remote {
         CONNECT_WITHIN * u32::try_from(self.addresses().len()).unwrap_or(1).max(1)
     }
 
-    /// A connection to the first address that answers, the one that did last time first.
+    /// Connects to the first address that responds, starting with the last one that worked.
     pub async fn connect(&self) -> io::Result<TlsStream<TcpStream>> {
         self.dial.connect().await
     }
@@ -189,7 +184,7 @@ impl Dial {
         let addresses = self.addresses();
         for offset in 0..addresses.len() {
             let at = (first + offset) % addresses.len();
-            // Whoever gives up waiting for this one begins with another the next time.
+            // Advance first, so that if this attempt is cancelled the next one starts elsewhere.
             self.next.store(at + 1, Ordering::Relaxed);
             let one = connect_one(&addresses[at], config.clone(), name.clone());
             match tokio::time::timeout(CONNECT_WITHIN, one).await {
@@ -227,7 +222,7 @@ impl Dial {
             }
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
-        // Each connection shows the present certificate.
+        // No session resumption, so that every connection presents the current certificate.
         config.resumption = Resumption::disabled();
         Ok(config)
     }
@@ -241,8 +236,8 @@ async fn connect_one(
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let mut stream = TlsConnector::from(config).connect(name, stream).await?;
-    // The server judges this side's certificate after this side is done, and speaks first once it has: an alert instead is
-    // the reason, which would be lost if something were sent before it is read.
+    // In TLS 1.3 the server verifies the client certificate after the client's handshake completes. Wait for its first
+    // bytes: if they are an alert, writing first would lose the reason for the rejection.
     if stream.fill_buf().await?.is_empty() {
         return Err(io::Error::other("the server closed the connection before it said anything; try again"));
     }
@@ -258,7 +253,7 @@ fn verifier_of(
     Ok(WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build()?)
 }
 
-/// Trusts the authority that a join token names: it stands in the chain that the server shows.
+/// Verifies the server against the CA pinned by a join token. The CA must be in the server's chain.
 #[derive(Debug)]
 struct Pinned {
     pin: [u8; 32],
@@ -304,7 +299,7 @@ impl ServerCertVerifier for Pinned {
     }
 }
 
-/// What a failed connection means: cause and remedy where TLS is the cause, else the innermost words.
+/// Describes a connection error: cause and remedy for TLS errors, otherwise the innermost message.
 pub fn explain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut at = Some(error);
     let mut words = error.to_string();
@@ -313,7 +308,7 @@ pub fn explain(error: &(dyn std::error::Error + 'static)) -> String {
             return in_words(tls);
         }
         words = one.to_string();
-        // An io::Error gives its content's source, not its content.
+        // `io::Error::source` skips the wrapped error itself, so use `get_ref`.
         let inner = one.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         at = match inner {
             Some(inner) => Some(inner as &(dyn std::error::Error + 'static)),
@@ -323,7 +318,7 @@ pub fn explain(error: &(dyn std::error::Error + 'static)) -> String {
     words
 }
 
-/// The same of a call that failed: the server's words, or why there are none.
+/// Describes a failed gRPC call: the connection error if there was one, otherwise the server's message.
 pub fn explain_status(status: &tonic::Status) -> String {
     match std::error::Error::source(status) {
         Some(cause) => explain(cause),

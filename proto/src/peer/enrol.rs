@@ -1,4 +1,4 @@
-//! Joining by a token, and renewing a certificate: the calling side.
+//! The client side of enrolment: joining with a token, and renewing a certificate.
 
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -18,16 +18,16 @@ use crate::v1::enrolment_client::EnrolmentClient;
 /// Longest that one call may take once it is connected.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Why somebody did not join or was not renewed.
+/// Why enrolment or renewal failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnrolError {
-    /// Nobody answers as it should; trying again may help.
+    /// No server could handle the call; a retry may succeed.
     #[error("no server answers at {servers}: {cause}")]
     Unreachable { servers: String, cause: String },
-    /// The server says no; trying again does not help.
+    /// The server rejected the request; retrying will not help.
     #[error("{0}")]
     Refused(String),
-    /// The answer makes no sense.
+    /// The response is invalid.
     #[error("the server's answer cannot be used: {0}")]
     Answer(String),
 }
@@ -35,7 +35,7 @@ pub enum EnrolError {
 // === impl EnrolError ===
 
 impl EnrolError {
-    /// May the same call go better later?
+    /// Whether a retry may succeed.
     pub fn may_pass(&self) -> bool {
         matches!(self, EnrolError::Unreachable { .. })
     }
@@ -58,8 +58,8 @@ fn client(remote: &Arc<Remote>) -> Client {
     EnrolmentClient::new(remote.channel(Endpoint::from_static("http://server.wherry")))
 }
 
-/// Joins by a token. `node`: an agent's id, empty for an operator. The key must have been kept before: an answer that is
-/// lost on its way is asked for again with the same one.
+/// Enrols with a join token. `node` is an agent's id, or empty for an operator. Save `key` to disk first, because a
+/// retry after a lost response must use the same key.
 pub async fn enrol(
     servers: Vec<String>,
     token: &JoinToken,
@@ -69,7 +69,7 @@ pub async fn enrol(
     enrolled(servers, token, key, node).await.map(|(kept, _)| kept)
 }
 
-/// The same for a server, under the id that it drew: with the keys that open what is sealed in the log, the one in use first.
+/// Enrols a server with the given id. Also returns the cluster's sealing keys, the current one first.
 pub async fn enrol_server(
     servers: Vec<String>,
     token: &JoinToken,
@@ -113,7 +113,7 @@ async fn enrolled(
     Ok((StoredIdentity::new(servers, key, &issued), sealing_keys))
 }
 
-/// A new certificate for a kept identity.
+/// Requests a new certificate for a stored identity.
 pub async fn renew(kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<StoredIdentity, EnrolError> {
     let wrong = |e: KeptError| EnrolError::Answer(e.to_string());
     let began = now_ms();
@@ -126,7 +126,7 @@ pub async fn renew(kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<Stored
     Ok(kept.renewed(&issued))
 }
 
-/// Asks the first server that answers, and the next one where that one was removed, or knows of no leader.
+/// Makes the call, failing over to the next server if one is unavailable, was removed, or knows no leader.
 async fn asked_of_each<F>(remote: &Arc<Remote>, call: impl Fn(Client) -> F) -> Result<v1::EnrolResponse, EnrolError>
 where
     F: Future<Output = Result<tonic::Response<v1::EnrolResponse>, Status>>,
@@ -147,7 +147,7 @@ where
     }
 }
 
-/// Dates by this host's clock: its distance from the server's does not matter.
+/// Converts the response, expressing the validity period on this host's clock so that clock skew does not matter.
 fn issued(answer: v1::EnrolResponse, cluster: ClusterId, token: u64, began_ms: u64) -> Result<Issued, EnrolError> {
     let life = answer.until_unix_ms.saturating_sub(answer.at_unix_ms);
     Ok(Issued {

@@ -1,6 +1,6 @@
-//! What a host keeps of its identity, as a file: agents in their data directory, ctl as a context.
+//! The identity file: stored by agents in their data directory, and by ctl as a context.
 //!
-//! Holds a private key: whoever writes it makes it readable by its owner alone.
+//! It contains a private key, so callers must make it readable only by its owner.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,17 +12,17 @@ use super::key::{KeyError, PrivateKey};
 use crate::id::ClusterId;
 use crate::identity::Subject;
 
-/// Version of the form.
+/// Version of the file format.
 const VERSION: u32 = 1;
 
-/// An identity with the way to its cluster.
+/// A private key, its certificate, and the cluster's CA and server addresses.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredIdentity {
     version: u32,
     /// `HOST:PORT` of each server, as the operator named them.
     pub servers: Vec<String>,
-    /// The same as the cluster said last.
+    /// The server addresses last reported by the cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub learned: Vec<String>,
     cluster: String,
@@ -31,9 +31,9 @@ pub struct StoredIdentity {
     key: String,
     certificate: String,
     authority: String,
-    /// When the certificate came, in milliseconds since 1970 by this host's clock.
+    /// When the certificate was received, on this host's clock.
     pub from_unix_ms: u64,
-    /// When it ends, by this host's clock.
+    /// When the certificate expires, on this host's clock.
     pub until_unix_ms: u64,
 }
 
@@ -43,30 +43,28 @@ impl std::fmt::Debug for StoredIdentity {
     }
 }
 
-/// A certificate with what belongs to it.
+/// A newly issued certificate and its metadata.
 #[derive(Debug, Clone)]
 pub struct Issued {
     pub cluster: ClusterId,
     pub subject: Subject,
-    /// The token it came by.
+    /// The id of the join token used to enrol.
     pub token: u64,
-    /// DER.
+    /// The certificate in DER.
     pub certificate: Vec<u8>,
-    /// DER.
+    /// The CA certificate in DER.
     pub authority: Vec<u8>,
-    /// By this host's clock.
+    /// Start of validity, on this host's clock.
     pub from_unix_ms: u64,
-    /// By this host's clock.
+    /// Expiry, on this host's clock.
     pub until_unix_ms: u64,
 }
 
-/// Why a file holds no identity.
+/// Why an identity file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum KeptError {
-    /// It is of a later version.
     #[error("it is of version {0}, this program reads up to {VERSION}; upgrade it")]
     Newer(u32),
-    /// It is damaged.
     #[error("it does not hold an identity: {0}")]
     Damaged(String),
 }
@@ -77,10 +75,9 @@ impl From<KeyError> for KeptError {
     }
 }
 
-// === impl Kept ===
+// === impl StoredIdentity ===
 
 impl StoredIdentity {
-    /// What is to be kept of an identity.
     pub fn new(servers: Vec<String>, key: &PrivateKey, issued: &Issued) -> StoredIdentity {
         StoredIdentity {
             version: VERSION,
@@ -108,7 +105,7 @@ impl StoredIdentity {
         }
     }
 
-    /// Reads a file's content.
+    /// Parses the file's JSON.
     pub fn read(bytes: &[u8]) -> Result<StoredIdentity, KeptError> {
         #[derive(Deserialize)]
         struct Versioned {
@@ -122,7 +119,7 @@ impl StoredIdentity {
         serde_json::from_slice(bytes).map_err(damaged)
     }
 
-    /// A file's content.
+    /// Serializes to the file's JSON.
     pub fn write(&self) -> Vec<u8> {
         let mut bytes = serde_json::to_vec_pretty(self).expect("texts and numbers have no failing serializer");
         bytes.push(b'\n');
@@ -133,7 +130,6 @@ impl StoredIdentity {
         Ok(PrivateKey::from_pkcs8(&decoded(&self.key)?)?)
     }
 
-    /// Whose it is.
     pub fn subject(&self) -> Result<Subject, KeptError> {
         self.subject.parse().map_err(|e: crate::identity::NotAName| KeptError::Damaged(e.to_string()))
     }
@@ -142,27 +138,27 @@ impl StoredIdentity {
         self.cluster.parse().map_err(|e: crate::id::IdError| KeptError::Damaged(e.to_string()))
     }
 
-    /// Is the other one this one with an earlier or later certificate?
+    /// Whether both have the same cluster, subject and key; the certificates may differ.
     pub fn is_same_identity(&self, other: &StoredIdentity) -> bool {
         (&self.cluster, &self.subject, &self.key) == (&other.cluster, &other.subject, &other.key)
     }
 
-    /// The token it came by.
+    /// The id of the join token used to enrol.
     pub fn token(&self) -> u64 {
         self.token
     }
 
-    /// Who issues the cluster's certificates, DER.
+    /// The cluster's CA certificate in DER.
     pub fn authority(&self) -> Result<Vec<u8>, KeptError> {
         decoded(&self.authority)
     }
 
-    /// What to show.
+    /// The key and certificate for TLS client authentication.
     pub fn credentials(&self) -> Result<Credentials, KeptError> {
         Ok(Credentials { key: self.key()?, certificate: decoded(&self.certificate)? })
     }
 
-    /// The cluster's servers, seen as this identity.
+    /// A client for the cluster's servers that authenticates with this identity.
     pub fn remote(&self) -> Result<Arc<Remote>, KeptError> {
         let trust = Trust::Authority(self.authority()?);
         let remote = Remote::new(self.servers.clone(), self.cluster()?, trust, Some(self.credentials()?));
@@ -170,12 +166,12 @@ impl StoredIdentity {
         Ok(Arc::new(remote))
     }
 
-    /// Has the certificate ended?
+    /// Whether the certificate has expired.
     pub fn is_over(&self, now_unix_ms: u64) -> bool {
         now_unix_ms >= self.until_unix_ms
     }
 
-    /// Half of the certificate's life, in milliseconds since 1970: from then on it is to be renewed.
+    /// The midpoint of the certificate's lifetime, after which it should be renewed.
     pub fn half_unix_ms(&self) -> u64 {
         self.from_unix_ms + self.until_unix_ms.saturating_sub(self.from_unix_ms) / 2
     }

@@ -1,4 +1,4 @@
-//! A key of one's own (Ed25519): generated where it is used, shown to nobody.
+//! An Ed25519 private key, generated on the host that uses it and never sent anywhere.
 
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use rustls::pki_types::PrivatePkcs8KeyDer;
@@ -6,21 +6,18 @@ use std::fmt;
 
 use crate::id::ClusterId;
 
-/// What an enrolment's proof is over, so that no other signature can be taken for one.
+/// Domain separator, so that no other signature can pass as an enrolment proof.
 const PURPOSE: &[u8] = b"wherry enrolment 1";
 
-/// Why there is no key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The system gave no random bytes.
     #[error("the system gives no random bytes, so no key can be made")]
     Random,
-    /// The bytes are none.
     #[error("these bytes are not an Ed25519 key")]
     NotAKey,
 }
 
-/// A private key. Prints nothing of itself.
+/// An Ed25519 private key, redacted in `Debug` output.
 pub struct PrivateKey {
     pkcs8: Vec<u8>,
     pair: Ed25519KeyPair,
@@ -41,20 +38,19 @@ impl Drop for PrivateKey {
 // === impl PrivateKey ===
 
 impl PrivateKey {
-    /// A new one.
     pub fn generate() -> Result<PrivateKey, KeyError> {
         let random = ring::rand::SystemRandom::new();
         let document = Ed25519KeyPair::generate_pkcs8(&random).map_err(|_| KeyError::Random)?;
         PrivateKey::from_pkcs8(document.as_ref())
     }
 
-    /// One that was kept.
+    /// Loads a stored key.
     pub fn from_pkcs8(bytes: &[u8]) -> Result<PrivateKey, KeyError> {
         let pair = Ed25519KeyPair::from_pkcs8(bytes).map_err(|_| KeyError::NotAKey)?;
         Ok(PrivateKey { pkcs8: bytes.to_vec(), pair })
     }
 
-    /// To be kept, readable by its owner alone.
+    /// The encoded key. Store it so that only its owner can read it.
     pub fn pkcs8(&self) -> &[u8] {
         &self.pkcs8
     }
@@ -64,7 +60,7 @@ impl PrivateKey {
         self.pair.public_key().as_ref().to_vec()
     }
 
-    /// As rustls takes it.
+    /// The key in rustls' type.
     pub fn for_tls(&self) -> PrivatePkcs8KeyDer<'static> {
         PrivatePkcs8KeyDer::from(self.pkcs8.clone())
     }
@@ -75,19 +71,19 @@ fn enrolment(cluster: ClusterId, token: u64, kind: &str, node: &str) -> Vec<u8> 
     message.extend_from_slice(&cluster.0.to_be_bytes());
     message.extend_from_slice(&token.to_be_bytes());
     for text in [kind, node] {
-        // With its length, so that no two pairs of texts look the same.
+        // Length-prefixed, so that the encoding is unambiguous.
         message.extend_from_slice(&(text.len() as u64).to_be_bytes());
         message.extend_from_slice(text.as_bytes());
     }
     message
 }
 
-/// Proof that whoever enrols has the key.
+/// Signs the enrolment request to prove possession of the private key.
 pub fn enrolment_proof(key: &PrivateKey, cluster: ClusterId, token: u64, kind: &str, node: &str) -> Vec<u8> {
     key.pair.sign(&enrolment(cluster, token, kind, node)).as_ref().to_vec()
 }
 
-/// Does the proof hold?
+/// Verifies a signature made by `enrolment_proof`.
 pub fn proves_enrolment(public: &[u8], proof: &[u8], cluster: ClusterId, token: u64, kind: &str, node: &str) -> bool {
     UnparsedPublicKey::new(&ED25519, public).verify(&enrolment(cluster, token, kind, node), proof).is_ok()
 }

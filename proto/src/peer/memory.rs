@@ -1,12 +1,12 @@
-//! Keys and secrets are in the memory of these programs: it is nobody else's.
+//! Protects the keys and secrets in this process's memory from core dumps and debuggers.
 
 use rustix::io::Errno;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 
-/// From now on no core dump of this process is written, nor of what it starts, and only root reads its memory.
+/// Disables core dumps for this process and its children, and lets only root read its memory.
 ///
 /// # Errors
-/// When the kernel does not do it; the program can run on.
+/// If the kernel refuses. The program may continue anyway.
 pub fn keep_memory_to_itself() -> Result<(), Errno> {
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     let limited = setrlimit(Resource::Core, none);

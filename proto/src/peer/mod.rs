@@ -1,7 +1,6 @@
-//! The calling side of a connection between hosts: its key, whom it trusts, and the way to a server.
+//! The client side of TLS between hosts: keys, server verification, enrolment and connecting.
 //!
-//! TLS 1.3 and nothing else. Never answers a connection and never stores anything. Used by agents and ctl; the servers'
-//! side is their own.
+//! TLS 1.3 only. Accepts no connections and writes no files. The server side is in the orchestrator.
 
 mod address;
 mod dial;

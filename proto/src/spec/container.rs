@@ -1,7 +1,7 @@
-//! One container: what it is made from, what it mounts, how it finds others, where its output goes.
+//! The spec of one container: image, process, mounts, DNS and logging (Compose Specification, section 05).
 //!
-//! Never knows how many there are or where: that is the service's. A field that came after the first version is left out
-//! while it has its default, so that hashes of earlier specs stay. Compose Specification, section 05.
+//! Replicas and placement belong to the service. Fields added after the first version are not serialized while they
+//! have their default, so that existing spec hashes do not change.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,26 +12,23 @@ use super::is_default;
 use super::{Hooks, Isolation, Kernel};
 use crate::id::BlobDigest;
 
-/// The part of a service whose change needs a new container. Its hash tells whether one does.
+/// The part of a service spec that cannot change without recreating the container. Compared by hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct ContainerSpec {
     /// Image reference as written.
     pub image: String,
-    /// Identity of the image's content when it is in no registry (`sha256:...`), because it was built or loaded on a node:
-    /// another image under the same name is a change.
+    /// Pins an image that was built or loaded locally by its id (`sha256:...`), so a rebuild counts as a change.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub image_id: String,
-    /// What `image` meant in its registry when the release was applied (`sha256:...`). Both empty: not known yet.
+    /// The registry digest that `image` resolved to at apply time. If `image_id` is empty too, it is not pinned yet.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub image_digest: String,
-    /// When to pull.
     pub pull: PullPolicy,
     /// Arguments; `None` takes the image's.
     pub command: Option<Vec<String>>,
     /// Entry point; `None` takes the image's, an empty list clears it.
     pub entrypoint: Option<Vec<String>>,
-    /// Environment variables.
     pub environment: BTreeMap<String, String>,
     /// The user's labels.
     pub labels: BTreeMap<String, String>,
@@ -41,13 +38,12 @@ pub struct ContainerSpec {
     pub container_name: Option<String>,
     /// `UID[:GID]` or names.
     pub user: Option<String>,
-    /// Working directory.
     pub working_dir: Option<String>,
     /// Time between the stop signal and SIGKILL, in milliseconds.
     pub stop_grace_ms: u64,
     /// Signal that asks it to stop; `None` takes the image's or SIGTERM.
     pub stop_signal: Option<String>,
-    /// Run an init process as PID 1; false: as the engine does by default.
+    /// Run an init process as PID 1; false leaves it to Docker's default.
     pub init: bool,
     /// Mount the root file system read-only.
     pub read_only: bool,
@@ -55,10 +51,8 @@ pub struct ContainerSpec {
     pub mounts: Vec<Mount>,
     /// Configs and secrets as files.
     pub files: Vec<FileMount>,
-    /// Upper limits.
     pub limits: Limits,
-    /// What its image must be made for, `OS[/ARCH[/VARIANT]]` as written in lower case (`linux/amd64`); `None`: whatever
-    /// the node is.
+    /// The image platform as lower-case `OS[/ARCH[/VARIANT]]`; `None` uses the node's.
     #[serde(default, skip_serializing_if = "is_default")]
     pub platform: Option<String>,
     /// Give its process a terminal.
@@ -70,28 +64,25 @@ pub struct ContainerSpec {
     /// Memory file systems by path, with the mount options as written (`size=64m,mode=1777`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub tmpfs: BTreeMap<String, String>,
-    /// What it gets of the kernel.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kernel: Kernel,
-    /// How far it is kept apart from its host.
     #[serde(default, skip_serializing_if = "is_default")]
     pub isolation: Isolation,
-    /// How it finds others by name, beyond the cluster's names.
+    /// DNS settings and extra `/etc/hosts` entries.
     #[serde(default, skip_serializing_if = "is_default")]
     pub naming: Naming,
-    /// Where the engine puts its output.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logging: Logging,
-    /// Annotations for the engine's runtime.
+    /// OCI runtime annotations.
     #[serde(default, skip_serializing_if = "is_default")]
     pub annotations: BTreeMap<String, String>,
-    /// Commands run inside it beside its own.
+    /// `post_start` and `pre_stop` commands.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hooks: Hooks,
-    /// Hardware address of its interface, six pairs of hexadecimal digits; `None`: one made from its address.
+    /// The MAC address; `None` derives one from the IP address.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mac_address: Option<String>,
-    /// Variables of the image that it does not get.
+    /// Environment variables from the image to unset.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unset_environment: BTreeSet<String>,
     /// No init process, even if the engine starts one by default. Excludes `init`.
@@ -99,11 +90,11 @@ pub struct ContainerSpec {
     pub no_init: bool,
 }
 
-/// How a container finds others by name. The cluster's own names come first, whatever stands here.
+/// A container's DNS settings. The cluster's own names always resolve first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct Naming {
-    /// Servers asked for names that are not the cluster's; empty: the host's.
+    /// Upstream DNS servers for names outside the cluster; empty uses the host's.
     #[serde(default, skip_serializing_if = "is_default")]
     pub servers: Vec<IpAddr>,
     /// Domains tried after the cluster's.
@@ -112,7 +103,7 @@ pub struct Naming {
     /// Options of its resolver (`timeout:3`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub options: Vec<String>,
-    /// The domain of its own host name.
+    /// The container's domain name (`domainname`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub domain: Option<String>,
     /// Lines of its `/etc/hosts`: name and address, `host-gateway` for the node it is on.
@@ -125,24 +116,23 @@ pub struct Naming {
 #[serde(deny_unknown_fields)]
 pub struct HostEntry {
     pub name: String,
-    /// Its address; `None`: the node's own.
+    /// `None` means the node's own address (`host-gateway`).
     pub address: Option<IpAddr>,
 }
 
-/// Where the engine puts a container's output.
+/// Docker's logging configuration for a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct Logging {
     /// The engine's log driver; `None`: the engine's default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub driver: Option<String>,
-    /// The driver's options.
     #[serde(default, skip_serializing_if = "is_default")]
     pub options: BTreeMap<String, String>,
 }
 
 impl ContainerSpec {
-    /// Is it settled which image it is, whatever its name means later?
+    /// Whether the image is pinned by id or digest, so that moving its tag has no effect.
     pub fn has_fixed_image(&self) -> bool {
         !self.image_id.is_empty() || !self.image_digest.is_empty() || self.image.contains('@')
     }
@@ -157,7 +147,6 @@ pub enum PullPolicy {
     Missing,
     /// Before every create.
     Always,
-    /// Not at all.
     Never,
 }
 
@@ -166,16 +155,15 @@ pub enum PullPolicy {
 #[serde(deny_unknown_fields)]
 pub struct Mount {
     pub source: MountSource,
-    /// Absolute path inside.
+    /// Absolute path in the container.
     pub target: String,
-    /// No writing.
     pub read_only: bool,
-    /// Whether the engine labels what is mounted, so that containers may use it under SELinux.
+    /// SELinux relabelling of the mount, if any.
     #[serde(default, skip_serializing_if = "is_default")]
     pub selinux: Option<Relabel>,
 }
 
-/// Endings of names that only files have.
+/// Extensions that suggest a path is a file rather than a directory.
 const FILE_ENDINGS: [&str; 50] = [
     "bash",
     "cer",
@@ -228,9 +216,9 @@ const FILE_ENDINGS: [&str; 50] = [
     "yml",
     "zip",
 ];
-/// Those of files that are written as databases are.
+/// Extensions of database files.
 const DATA_ENDINGS: [&str; 3] = [".db", ".sqlite", ".sqlite3"];
-/// Files without an ending that are often mounted.
+/// Commonly mounted files that have no extension.
 const FILES: [&str; 9] =
     ["Caddyfile", "Dockerfile", "crontab", "group", "hostname", "hosts", "localtime", "passwd", "timezone"];
 
@@ -243,8 +231,8 @@ impl Mount {
         }
     }
 
-    /// The path of the host that is mounted to be written, if that may be data: databases are destroyed by a second server on
-    /// their files. Sockets, devices and what programs only read are none.
+    /// The host path of a writable bind mount that may hold data, which two instances at once could corrupt. Sockets,
+    /// devices and typical configuration paths are excluded.
     pub fn data_path(&self) -> Option<&str> {
         let MountSource::Bind { path, .. } = &self.source else { return None };
         let is_below = |path: &str, dirs: &[&str]| dirs.iter().any(|dir| Path::new(path).starts_with(dir));
@@ -255,8 +243,7 @@ impl Mount {
         (!is_read).then_some(path)
     }
 
-    /// What the host has to have, and does not get made: `path` is on it for a container to start. A directory is made where
-    /// one was meant and `create` is said.
+    /// The bind source that must already exist on the host. Only directories with `create` are created automatically.
     pub fn needed_on_host(&self) -> Option<&str> {
         match &self.source {
             MountSource::Bind { path, create, .. } if !create || is_file(path) || is_file(&self.target) => Some(path),
@@ -265,14 +252,14 @@ impl Mount {
     }
 }
 
-/// Is that the name of a file? An engine makes a directory of that name, and the program in the container fails on it.
+/// Guesses whether a path is a file. If it is missing, Docker would create a directory there and break the program.
 fn is_file(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or_default();
     let ending = name.rsplit_once('.').map(|(_, ending)| ending.to_ascii_lowercase());
     FILES.contains(&name) || ending.is_some_and(|ending| FILE_ENDINGS.contains(&ending.as_str()))
 }
 
-/// For whom files are labelled under SELinux.
+/// The SELinux relabel mode of a mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Relabel {
@@ -283,7 +270,7 @@ pub enum Relabel {
 }
 
 impl Relabel {
-    /// The engine's word.
+    /// Docker's mount option, `z` or `Z`.
     pub fn as_str(self) -> &'static str {
         match self {
             Relabel::Shared => "z",
@@ -291,13 +278,12 @@ impl Relabel {
         }
     }
 
-    /// By the engine's word.
+    /// Parses Docker's mount option, `z` or `Z`.
     pub fn of(word: &str) -> Option<Relabel> {
         [Relabel::Shared, Relabel::Private].into_iter().find(|relabel| relabel.as_str() == word)
     }
 }
 
-/// What is mounted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MountSource {
@@ -308,11 +294,11 @@ pub enum MountSource {
         /// Leave an empty volume empty: the image's files at the target are not copied into it.
         #[serde(default, skip_serializing_if = "is_default")]
         nocopy: bool,
-        /// The part of it that is mounted, a relative path; `None`: all of it.
+        /// A relative path within the volume to mount instead of its root.
         #[serde(default, skip_serializing_if = "is_default")]
         subpath: Option<String>,
     },
-    /// A volume without a name: every container of a slot gets the same one.
+    /// An anonymous volume. Successive containers of a slot reuse it.
     Anonymous,
     /// A host path, absolute.
     Bind {
@@ -320,7 +306,7 @@ pub enum MountSource {
         path: String,
         /// Make the directory when it is absent (Compose's short form does).
         create: bool,
-        /// Whether mounts made below it later are seen on the other side, in the engine's word (`rslave`).
+        /// Mount propagation mode, such as `rslave`.
         #[serde(default, skip_serializing_if = "is_default")]
         propagation: Option<String>,
     },
@@ -328,11 +314,10 @@ pub enum MountSource {
     Image {
         /// Image reference as written.
         reference: String,
-        /// The part of it that is mounted, a relative path; `None`: all of it.
+        /// A relative path within the image to mount instead of its root.
         #[serde(default, skip_serializing_if = "is_default")]
         subpath: Option<String>,
     },
-    /// Memory.
     Tmpfs {
         /// Limit in bytes; `None`: half of memory.
         size_bytes: Option<u64>,
@@ -345,26 +330,22 @@ pub enum MountSource {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileMount {
-    /// Config or secret.
     pub kind: BlobKind,
     /// Key under `configs:` or `secrets:`.
     pub name: String,
     pub digest: BlobDigest,
-    /// Absolute path inside.
+    /// Absolute path in the container.
     pub target: String,
-    /// Owner.
     pub uid: u32,
-    /// Group.
     pub gid: u32,
-    /// Permission bits: 0444 unless written.
+    /// Permission bits; 0444 by default.
     pub mode: u32,
 }
 
-/// What a blob is: secrets are sealed and kept in memory file systems.
+/// Unlike configs, secrets are encrypted in State and kept only in tmpfs on nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BlobKind {
-    /// Readable configuration.
     Config,
     Secret,
 }
@@ -373,7 +354,7 @@ pub enum BlobKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
-    /// Thousandths of a processor.
+    /// CPU limit in millicores.
     pub cpu_millis: Option<u64>,
     pub memory_bytes: Option<u64>,
     /// Processes and threads.
@@ -381,7 +362,7 @@ pub struct Limits {
 }
 
 impl ContainerSpec {
-    /// Something that it writes to and that outlives it, in words: a volume, or a path of its host. Sockets are no data.
+    /// Describes the first writable persistent mount (a volume or a host path other than a socket), for messages.
     pub fn written(&self) -> Option<String> {
         self.mounts.iter().filter(|m| !m.read_only).find_map(|m| match &m.source {
             MountSource::Volume { name, .. } => Some(format!("volume `{name}`")),
@@ -396,8 +377,7 @@ impl ContainerSpec {
         crate::digest::short_hash(self)
     }
 
-    /// Does the manifest say what is mounted at this path inside? Then no volume without a name is, whatever the image
-    /// declares.
+    /// Whether the manifest mounts something at `path`, which overrides an anonymous volume declared by the image.
     pub fn covers(&self, path: &str) -> bool {
         let is_there = |target: &str| target.trim_end_matches('/') == path.trim_end_matches('/');
         self.mounts.iter().any(|m| m.source != MountSource::Anonymous && is_there(&m.target))

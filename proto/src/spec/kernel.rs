@@ -1,24 +1,19 @@
-//! What a container gets of the kernel beyond the plain limits: memory, processors, limits of its processes, block devices.
+//! Kernel tuning for a container: memory, CPU, ulimits, sysctls and block I/O.
 //!
-//! Never says how much placement sets aside. Part of `ContainerSpec`; every field's default is the engine's own.
-//! Compose Specification, section 05.
+//! Does not affect scheduling. Each field defaults to Docker's default. Compose Specification, section 05.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use super::is_default;
 
-/// What a container gets of the kernel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct Kernel {
-    /// Memory.
     #[serde(default, skip_serializing_if = "is_default")]
     pub memory: MemoryTuning,
-    /// Processors.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cpu: CpuTuning,
-    /// Block devices.
     #[serde(default, skip_serializing_if = "is_default")]
     pub block_io: BlockIo,
     /// Limits of each of its processes, by the kernel's name (`nofile`).
@@ -32,11 +27,11 @@ pub struct Kernel {
     pub storage_opt: BTreeMap<String, String>,
 }
 
-/// Memory beyond its upper limit.
+/// Memory settings other than the hard limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct MemoryTuning {
-    /// What it is held to when memory is short, in bytes.
+    /// The limit enforced when the host is short of memory.
     #[serde(default, skip_serializing_if = "is_default")]
     pub soft_limit_bytes: Option<u64>,
     /// Memory and swap together in bytes; -1: any amount of swap.
@@ -48,7 +43,7 @@ pub struct MemoryTuning {
     /// Size of `/dev/shm` in bytes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shm_bytes: Option<u64>,
-    /// It waits for memory rather than being killed.
+    /// When out of memory, block the container instead of killing it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub oom_kill_disable: bool,
     /// How soon the kernel kills it when the host has no memory left, -1000 (last) to 1000 (first).
@@ -56,7 +51,7 @@ pub struct MemoryTuning {
     pub oom_score_adj: i32,
 }
 
-/// Processors beyond the upper limit.
+/// CPU settings other than the `cpus` limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct CpuTuning {
@@ -72,7 +67,7 @@ pub struct CpuTuning {
     /// Length of a real-time period in microseconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub realtime_period_us: Option<u64>,
-    /// Real-time processor time in each of them in microseconds.
+    /// Real-time CPU time per real-time period.
     #[serde(default, skip_serializing_if = "is_default")]
     pub realtime_runtime_us: Option<u64>,
     /// The processors it may run on, as the kernel writes them (`0-2,4`).
@@ -80,7 +75,7 @@ pub struct CpuTuning {
     pub set: Option<String>,
 }
 
-/// Block devices.
+/// Block I/O weights and rate limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct BlockIo {
@@ -104,7 +99,7 @@ pub struct BlockIo {
     pub write_iops: Vec<DeviceRate>,
 }
 
-/// A number for one block device.
+/// A rate limit or weight for one block device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceRate {
@@ -114,12 +109,12 @@ pub struct DeviceRate {
     pub rate: u64,
 }
 
-/// A limit of each process.
+/// A per-process resource limit (rlimit).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ulimit {
-    /// In force; -1: none.
+    /// The enforced limit; -1 for unlimited.
     pub soft: i64,
-    /// What a process may raise it to; -1: none.
+    /// The ceiling for the soft limit; -1 for unlimited.
     pub hard: i64,
 }
