@@ -1,31 +1,33 @@
-//! What a node can do: the actions that `diff` decides on, and the steps of one task among them. Containers go by Docker's id.
+//! The actions that `diff` returns, and the steps of a task. Containers are identified by Docker id.
 //!
-//! Only words: never says when one is due. The worker carries them out, the memory notes what is under way.
+//! Types only. The worker executes them, and `Memory` tracks which are in flight.
 
 use proto::id::TaskId;
 use proto::task_state::TaskStatus;
 
 use super::observed::VolumesByPath;
 
-/// One thing to do.
+/// An action for the worker to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Tell the server.
+    /// Send a task's full status to the server.
     Report {
         task: TaskId,
-        /// All there is to say of it.
         status: TaskStatus,
     },
-    /// Give up what is being prepared: the task is to stop.
-    Cancel { task: TaskId },
-    /// Bring a container that no set mentions nearer to its end, on a verdict.
+    /// Abort the task's step in progress, because the task must stop.
+    Cancel {
+        task: TaskId,
+    },
+    /// Stop or remove an unassigned container, as the server has ordered.
     Dismiss {
         container: String,
-        /// Stop it, or remove it.
         step: Step,
     },
-    /// Do this for that task.
-    Task { task: TaskId, step: Step },
+    Task {
+        task: TaskId,
+        step: Step,
+    },
     /// Remove a named volume on the operator's request.
     RemoveVolume {
         /// Its name in Docker.
@@ -34,7 +36,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// Order of carrying out: what frees something before what takes something.
+    /// Execution order: actions that free resources come before those that use them.
     pub(super) fn rank(&self) -> u8 {
         match self {
             Action::Report { .. } => 0,
@@ -47,34 +49,30 @@ impl Action {
     }
 }
 
-/// One thing done to one task, one at a time.
+/// An operation on a task. Each task runs at most one at a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Pull the image and write its files; make no container.
+    /// Pull the image and write configs and secrets, without creating a container.
     Fetch,
-    /// Pull the image, write its files, create its container under that name (or the second when the first is taken).
+    /// Pull the image, write configs and secrets, and create the container.
     Prepare {
         /// Container names to try, in order.
         names: Vec<String>,
-        /// Its image was fetched before: what is there is taken, and pulled only if it is gone.
+        /// `Fetch` has already run, so pull only if the image has since been removed.
         fetched: bool,
-        /// Volumes without a name that it gets if its image or its manifest still asks for them.
+        /// The slot's existing anonymous volumes, reused if the image or manifest still declares their paths.
         volumes: VolumesByPath,
     },
-    /// Start a made or exited container in place.
+    /// Start a created or exited container.
     Start { container: String },
     /// Run its `post_start` hooks.
     PostStart { container: String },
-    /// Ask it to stop, then kill it.
-    Stop {
-        container: String,
-        /// Time between both, in milliseconds.
-        grace_ms: u64,
-    },
+    /// Send the stop signal, then SIGKILL after the grace period.
+    Stop { container: String, grace_ms: u64 },
     /// Remove a stopped container.
     Remove { container: String },
-    /// Learn the image's health check.
+    /// Read the image's `HEALTHCHECK`.
     ReadImage,
-    /// Give a container the name that people expect.
+    /// Rename a container, so that a slot's current container has the canonical name.
     Rename { container: String, name: String },
 }

@@ -1,10 +1,10 @@
-//! How long to wait after the n-th failure in a row.
+//! Exponential backoff after consecutive failures.
 //!
-//! Never draws jitter: a node restarts its own containers, nobody else's clock is near.
+//! No jitter: each node retries its own containers, independently of other nodes.
 
 use proto::limits::{RESTART_BACKOFF_FIRST_MS, RESTART_BACKOFF_MAX_MS};
 
-/// First delay after an image could not be pulled or a file not be fetched, in milliseconds: the cause is far away.
+/// First delay after a failed image pull or config fetch. Longer than for restarts, as the cause is remote.
 pub const FETCH_BACKOFF_FIRST_MS: u64 = 1_000;
 
 /// Delay before the container is started again after `failures` in a row, in milliseconds: none for the first.
@@ -15,7 +15,7 @@ pub fn restart_ms(failures: u32) -> u64 {
     }
 }
 
-/// Delay before another try at what could not be prepared, started, stopped or removed, in milliseconds.
+/// Delay before retrying a failed create, start, stop or remove.
 pub fn retry_ms(failures: u32) -> u64 {
     doubled(RESTART_BACKOFF_FIRST_MS, failures.saturating_sub(1))
 }

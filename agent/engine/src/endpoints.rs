@@ -1,6 +1,6 @@
-//! This node's own view of its own endpoints, laid over the server's table by discovery.
+//! The locally observed states of this node's endpoints, which override the server's endpoint table.
 //!
-//! Never waits for a server: a death seen here is not answered here from that moment on.
+//! A container that dies therefore leaves this node's DNS at once, without a round trip to a server.
 
 use proto::assignment::{AssignmentSet, Desired};
 use proto::endpoint::EndpointState;
@@ -16,7 +16,7 @@ pub fn own_endpoints(memory: &Memory, set: &AssignmentSet) -> BTreeMap<TaskId, (
         .iter()
         .filter_map(|(id, assignment)| {
             let task = memory.tasks.get(id)?;
-            // Whether another one takes over is what the table knows: until it ends, it goes on answering if none does.
+            // Defer to the server's table: it keeps a stopping task in discovery if no other task takes over.
             let may_go_on = assignment.desired == Desired::Stop && assignment.drain_ms == 0;
             if may_go_on && task.status.is_ready() && !task.suspect {
                 return None;

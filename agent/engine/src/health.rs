@@ -1,7 +1,6 @@
-//! The judgement of health checks.
+//! Derives a container's health from check results, as Docker does (Compose Specification, 05, `healthcheck`).
 //!
-//! Never runs a check: the prober brings samples. Rules: Compose Specification, section 05, `healthcheck`, as the Docker
-//! Engine reads it. When a check is made, and whether its failure counts, is in `pace`.
+//! The prober runs the checks. `check_schedule` decides when, and which failures count.
 
 mod check_schedule;
 
@@ -11,46 +10,45 @@ use serde::{Deserialize, Serialize};
 
 pub use check_schedule::CheckSchedule;
 
-/// What one check said. What the engine has to say when it cannot run one is no sample.
+/// The result of one health check. A check that Docker could not run produces none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sample {
     pub passed: bool,
-    /// It was made when Docker would have made one: its failure counts.
+    /// Whether a failure counts towards `retries`; false for extra checks ahead of Docker's schedule.
     pub counts: bool,
-    /// What it said, shortened; for people.
+    /// The check's output, truncated, for display.
     pub output: String,
 }
 
-/// What the checks of one incarnation said so far.
+/// The health check state of one container run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct History {
     /// Counted failures in a row.
     pub failures: u32,
-    /// One has passed: the start period is over.
+    /// A check has passed, which ends the start period.
     pub ever_passed: bool,
     pub health: Health,
 }
 
-/// Which check a container has.
+/// The health check that applies to a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effective<'a> {
-    /// The image decides, and it has not been read yet.
+    /// The image's check applies, but the image has not been inspected yet.
     Unknown,
     None,
     Check(&'a HealthCheck),
 }
 
-/// What the image says of health, once it was read.
+/// The image's `HEALTHCHECK`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ImageCheck {
-    /// It has no HEALTHCHECK.
     Absent,
     Present(HealthCheck),
 }
 
-/// The check that counts: the manifest's, or the image's when the manifest leaves it to that.
+/// Chooses between the manifest's health check and the image's.
 pub fn effective<'a>(spec: &'a HealthSpec, image: Option<&'a ImageCheck>) -> Effective<'a> {
     match (spec, image) {
         (HealthSpec::Disabled, _) | (HealthSpec::FromImage, Some(ImageCheck::Absent)) => Effective::None,
@@ -71,7 +69,7 @@ impl Effective<'_> {
     }
 }
 
-/// The judgement after one more sample.
+/// The updated history after one more check result.
 pub fn judge(check: &HealthCheck, history: &History, sample: &Sample) -> History {
     if sample.passed {
         return History { failures: 0, ever_passed: true, health: Health::Healthy };

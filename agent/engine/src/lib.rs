@@ -1,10 +1,9 @@
-//! The agent's judgement: what a node must do next, from what it was assigned, what it sees and what it remembers.
+//! The agent's decision logic: computes a node's next actions from assigned, observed and remembered state.
 //!
-//! Never reads a clock, touches a socket or a file, logs, draws random numbers or depends on hash order: `now` is an
-//! argument. Called by the worker, by tests and by the simulation.
+//! No clock, I/O, logging, randomness or hash order: `now` is an argument. Called by the worker and the simulator.
 //!
-//! One turn is: put what was seen into [`Observed`], [`Memory::fold`] it, ask [`diff`] what to do, [`Memory::begin`]
-//! each action, and when one ends [`Memory::settle`] it.
+//! One iteration: update [`Observed`], call [`Memory::fold`], get actions from [`diff`], call [`Memory::begin`] for
+//! each, and [`Memory::settle`] when one finishes.
 
 pub mod action;
 pub mod backoff;

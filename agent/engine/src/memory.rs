@@ -1,7 +1,7 @@
-//! What the agent remembers of each task, and what it learns when it looks.
+//! The agent's per-task state: status, health history, backoff and steps in flight.
 //!
-//! What must survive a restart of the agent is serialised into the ledger; the rest is marked `skip` and rebuilt.
-//! Never decides what to do next: that is `task_state`. What a look at its container teaches is in `fold`.
+//! Persisted across agent restarts, except for fields marked `skip`. `fold` updates it from observed containers;
+//! `task_state` decides the next step.
 
 mod fold;
 mod post_start;
@@ -20,119 +20,115 @@ use super::backoff;
 use super::health::{self, Effective, History, ImageCheck, Sample};
 use super::observed::Observed;
 
-/// Sequences left free on a restart: what was reported after the ledger's last write stays older than what follows.
+/// Added to status sequence numbers on an agent restart, to overtake any that were reported but not persisted.
 const SEQUENCE_GAP: u64 = 1_000;
-/// Incarnations left free on a restart when the container is not the one the ledger knew: more cannot have begun
-/// between two writes of the ledger.
+/// Incarnation numbers skipped after an agent restart: the most that can begin between two writes to disk.
 const INCARNATION_GAP: u32 = 4;
-/// Starts of one task that servers may not have told of yet.
+/// Safety margin for incarnations that the servers' endpoint table may not show yet.
 const TOLD_LATE: u32 = 1_000;
-/// Bytes of a message kept.
+/// Maximum length of a status message, in bytes.
 const MESSAGE_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct Memory {
-    /// Tasks that the set names, or that left a container behind.
+    /// Tasks that are assigned or still have a container.
     pub tasks: BTreeMap<TaskId, TaskMemory>,
     /// Volumes to remove, by Docker name.
     pub volumes: BTreeMap<String, VolumeMemory>,
-    /// Containers that no set mentions and that are being stopped on a verdict, by Docker id.
+    /// Retry state for unassigned containers that the server ordered stopped, by Docker id.
     #[serde(skip)]
     pub strangers: BTreeMap<String, Attempts>,
-    /// Incarnations of tasks not remembered start above this: set when an earlier memory was lost.
+    /// Incarnations of unknown tasks start above this. Set when the persisted state was lost.
     pub floor: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct TaskMemory {
-    /// The latest status: incarnation, phase, failures in a row and all that is reported.
+    /// The latest status, as reported to the server.
     pub status: TaskStatus,
-    /// What its checks said.
+    /// Health check state of the current run.
     pub history: History,
-    /// What its image says of health, once read.
+    /// The image's `HEALTHCHECK`; `None` until the image is inspected.
     pub image_check: Option<ImageCheck>,
-    /// It is being stopped because it is unhealthy: why.
+    /// Set, with the reason, while the container is being stopped for failing its health check.
     pub condemned: Option<String>,
-    /// What became of its `post_start` hooks in this incarnation.
+    /// Progress of the `post_start` hooks in this incarnation.
     #[serde(default, skip_serializing_if = "post_start::PostStart::is_due")]
     pub post_start: post_start::PostStart,
-    /// Its process ended and its policy leaves it at that.
+    /// The container exited, and the restart policy does not restart it.
     pub finished: bool,
-    /// Its container could not be started and must be made anew.
+    /// The container failed to start and must be recreated.
     pub recreate: bool,
-    /// When it may be tried again.
+    /// The end of the current backoff.
     #[serde(skip)]
     pub retry_at: Option<Time>,
-    /// It ran when the node was halted: its end then says nothing, and it starts again.
+    /// The task was running when the node was shut down, so its exit is not a failure and it is restarted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub halted: bool,
-    /// When its process started.
+    /// When the container started, on the agent's monotonic clock.
     #[serde(skip)]
     pub started: Option<Time>,
-    /// When the processes counted last began, by the engine's clock, the newest last. Two, because a list may be older than
-    /// a look that came before it.
+    /// Docker's start times of the last runs counted in `restarts`, newest last. Two, as a list result can be stale.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub counted: Vec<Wall>,
-    /// When its last start was begun by this process: its container's process is not older, whatever wall clocks say.
+    /// When this agent last issued a start: a lower bound for `started` that wall clock jumps cannot affect.
     #[serde(skip)]
     pub begun: Option<Time>,
-    /// What is being done now.
+    /// The step in flight.
     #[serde(skip)]
     pub busy: Option<Step>,
-    /// What is being done was told to end early.
+    /// The step in flight has been cancelled.
     #[serde(skip)]
     pub cancelled: bool,
-    /// Stops and removals that failed.
+    /// Retry state for failed steps, such as stops and removals.
     #[serde(skip)]
     pub attempts: Attempts,
-    /// The engine hinted that it died; nobody has looked yet.
+    /// Docker sent a `die` event that no inspect has confirmed yet.
     #[serde(skip)]
     pub suspect: bool,
-    /// The outcome of a call is unknown: nothing is done before it was looked at again.
+    /// A Docker call had an unknown outcome. The task takes no step until it is observed again.
     #[serde(skip)]
     pub unsure: bool,
     /// Sequence of the last status handed to the reporter.
     #[serde(skip)]
     pub reported: u64,
-    /// The set in which its stop was last confirmed.
+    /// The version of the assignment set for which the task was last reported as stopped.
     #[serde(skip)]
     pub confirmed: Option<(Epoch, Revision)>,
-    /// Incarnations to leave free when the next one begins. Kept: an agent that is killed again before one began had
-    /// perhaps begun one that it could not write.
+    /// Numbers to skip at the next incarnation. Persisted, so that the gaps of repeated agent crashes add up.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub gap: u32,
-    /// Its stop was seen, and since when its endpoint drains if it had a ready one. A restart of the agent begins anew:
-    /// a drain is rather too long than cut short.
+    /// Set once a stop is requested. Not persisted: an agent restart begins the drain again instead of cutting it
+    /// short.
     #[serde(skip)]
     pub stopping: Option<Stopping>,
-    /// Clients are connected to it through published ports.
+    /// The task has open connections through published ports.
     #[serde(skip)]
     pub connected: bool,
-    /// Tries to give its container the name that people expect.
+    /// Retry state for renaming the container.
     #[serde(skip)]
     pub renaming: Attempts,
-    /// The set for which its volumes were told again, because it did not show them.
+    /// The version of the last assignment set that lacked the task's volumes and so triggered a new report.
     #[serde(skip)]
     pub told_volumes: Option<(Epoch, Revision)>,
 }
 
-/// A stop that was seen.
+/// The drain state of a task that was asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stopping {
-    /// When its endpoint, ready until then, left discovery; `None` when nobody can have been sent to it.
+    /// When the endpoint left service discovery; `None` if it was not ready, so there is nothing to drain.
     pub drains_since: Option<Time>,
 }
 
-/// Failed tries at something that is tried until it succeeds.
+/// Backoff state of an operation that is retried until it succeeds.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Attempts {
-    /// It is being done now.
+    /// An attempt is in flight.
     pub busy: bool,
-    /// Failures in a row.
     pub failures: u32,
-    /// Not again before.
+    /// The earliest time for the next attempt.
     pub not_before: Option<Time>,
 }
 
@@ -146,7 +142,7 @@ pub struct VolumeMemory {
 }
 
 impl Attempts {
-    /// It failed once more.
+    /// Records a failure and schedules the next attempt.
     pub fn failed(&mut self, now: Time) {
         self.busy = false;
         self.failures = self.failures.saturating_add(1);
@@ -157,17 +153,17 @@ impl Attempts {
 // === impl Memory ===
 
 impl Memory {
-    /// A memory for a node whose earlier one was lost: its incarnations stay above whatever was reported before.
-    /// `told`: the highest incarnation that servers told of its tasks, because wall clocks go back.
+    /// Fresh state after the persisted one was lost, with incarnations above any reported before. `told`: the highest
+    /// incarnation known from the servers, in case the wall clock went back.
     pub fn after_loss(wall: Wall, told: u32) -> Memory {
         // Incarnations begin less than once a second in the long run, so seconds since 2025 stay ahead of them.
         let seconds = u32::try_from((wall.0 / 1_000).saturating_sub(1_735_689_600)).unwrap_or(u32::MAX / 2);
         Memory { floor: seconds.max(told.saturating_add(TOLD_LATE)), ..Memory::default() }
     }
 
-    /// Takes over what the ledger kept beside the accepted set: moments are translated to this process's clock and room is
-    /// left for what was reported after the last write, also of tasks that came after it. It must be kept before anything is
-    /// reported from it, or the next restart would leave the same room again.
+    /// Adapts persisted state after an agent restart: converts times to the new clock, and advances every assigned
+    /// task's counters past anything reported after the last write. Persist the result before reporting, or another
+    /// restart would reuse the same numbers.
     pub fn restored(mut self, set: Option<&AssignmentSet>, now: Time, wall: Wall) -> Memory {
         for id in set.into_iter().flat_map(|set| set.tasks.keys()) {
             let floor = self.floor;
@@ -177,22 +173,20 @@ impl Memory {
             task.status.sequence += SEQUENCE_GAP;
             task.gap += INCARNATION_GAP;
             task.started = task.status.started_at.map(|at| moment(at, now, wall));
-            // By a clock that was set back meanwhile it would be hours: no pause is longer than that after a failed fetch.
+            // Cap the remaining backoff, in case the wall clock was set back.
             let pause_ms = backoff::fetch_ms(task.status.failures_in_a_row);
             task.retry_at = task.status.retry_at.map(|at| now.after_ms(at.0.saturating_sub(wall.0).min(pause_ms)));
-            // An agent of before told incarnations: its count goes on from there.
+            // Older agents had no restart counter; derive it from the incarnation.
             task.status.restarts.get_or_insert(task.status.incarnation.saturating_sub(self.floor).saturating_sub(1));
         }
         self
     }
 
-    /// One task, if it is known.
     pub fn task(&self, task: TaskId) -> Option<&TaskMemory> {
         self.tasks.get(&task)
     }
 
-    /// The engine hinted that this container died: its endpoint is not answered until somebody has looked.
-    /// Returns whether that changed anything.
+    /// Handles a `die` event: takes the task out of discovery until it is inspected. Returns whether that is a change.
     pub fn suspect(&mut self, task: TaskId, container_id: &str) -> bool {
         match self.tasks.get_mut(&task) {
             Some(m) if m.status.container_id == container_id && m.status.phase == Phase::Running && !m.suspect => {
@@ -203,13 +197,13 @@ impl Memory {
         }
     }
 
-    /// The node is halted: what runs is about to be stopped, and nobody looks how it ends.
+    /// Marks running tasks before a node shutdown, so that their exits do not count as failures.
     pub fn halt(&mut self) {
         let running = self.tasks.values_mut().filter(|t| matches!(t.status.phase, Phase::Starting | Phase::Running));
         running.for_each(|task| task.halted = true);
     }
 
-    /// Learns from what was seen; tasks that are busy or unsure are left for later.
+    /// Updates tasks from the observed containers, except those with a step in flight or an unknown outcome.
     pub fn fold(&mut self, set: &AssignmentSet, observed: &Observed, now: Time, wall: Wall) {
         if !observed.is_complete() {
             return;
@@ -224,7 +218,7 @@ impl Memory {
             task.learn_volumes(set, assignment, observed);
             match assignment.desired {
                 Desired::Run => task.fold_running(assignment, observed, now, wall),
-                // Nothing of it is at the engine.
+                // A task that is only prefetching has no container.
                 Desired::Prepare => {}
                 Desired::Stop => task.fold_stopping(assignment, observed, now, wall),
             }
@@ -232,7 +226,7 @@ impl Memory {
         self.forget(set, observed);
     }
 
-    /// Drops what neither the set nor a container needs any more.
+    /// Drops entries that are no longer assigned, busy or backed by a container.
     fn forget(&mut self, set: &AssignmentSet, observed: &Observed) {
         self.tasks.retain(|id, task| {
             set.tasks.contains_key(id) || task.busy.is_some() || observed.of_task(*id).next().is_some()
@@ -241,7 +235,7 @@ impl Memory {
         self.volumes.retain(|name, volume| volume.attempts.busy || set.remove_volumes.contains(name));
     }
 
-    /// Takes in what a check of one incarnation said.
+    /// Applies a health check result, unless it is for an earlier incarnation.
     pub fn sample(&mut self, set: &AssignmentSet, id: TaskId, incarnation: u32, sample: &Sample, now: Time) {
         let (Some(assignment), Some(task)) = (set.tasks.get(&id), self.tasks.get_mut(&id)) else { return };
         if task.status.incarnation != incarnation || task.status.phase != Phase::Running || task.condemned.is_some() {
@@ -268,7 +262,7 @@ impl Memory {
         }
     }
 
-    /// Takes in the last lines of the log of a container that ended badly.
+    /// Adds a failed container's last log lines to the task's status.
     pub fn last_log(&mut self, id: TaskId, incarnation: u32, lines: Vec<String>) {
         if let Some(task) = self.tasks.get_mut(&id)
             && task.status.incarnation >= incarnation
@@ -277,7 +271,7 @@ impl Memory {
         }
     }
 
-    /// An action is about to be done.
+    /// Records that the worker is about to execute `action`.
     pub fn begin(&mut self, set: &AssignmentSet, action: &Action, now: Time) {
         match action {
             Action::Task { task, step } => {
@@ -310,7 +304,7 @@ impl TaskMemory {
         TaskMemory { status, ..TaskMemory::default() }
     }
 
-    /// Changes the status; its sequence counts up if that changed anything.
+    /// Edits the status, and increments its sequence number if it changed.
     pub fn change(&mut self, edit: impl FnOnce(&mut TaskStatus)) {
         let before = self.status.clone();
         edit(&mut self.status);
@@ -319,7 +313,7 @@ impl TaskMemory {
         }
     }
 
-    /// The next incarnation begins in `phase`. What failed before stays readable until it runs.
+    /// Starts the next incarnation in `phase`. The previous failure's message and log stay visible until it runs.
     fn begin_incarnation(&mut self, phase: Phase) {
         let gap = std::mem::take(&mut self.gap);
         self.history = History::default();
@@ -350,7 +344,7 @@ impl TaskMemory {
                 self.begin_incarnation(Phase::Preparing);
                 self.change(|status| status.container_id.clear());
             }
-            // The incarnation that was prepared ahead goes on.
+            // Continue the incarnation that `Fetch` began.
             Step::Prepare { .. } if self.status.phase == Phase::Prepared && self.gap == 0 => self.recreate = false,
             Step::Prepare { .. } => {
                 self.recreate = false;
@@ -380,27 +374,26 @@ impl TaskMemory {
         self.retry_at = None;
     }
 
-    /// When its stop signal may be sent; `None` when nothing holds it back.
+    /// When the drain ends and the stop signal may be sent; `None` if there is no drain.
     pub fn drained_at(&self, assignment: &Assignment) -> Option<Time> {
         let longer_ms = if self.connected { assignment.drain_max_ms } else { 0 };
         self.stopping?.drains_since.map(|since| since.after_ms(assignment.drain_ms.max(longer_ms)))
     }
 
-    /// When the earlier failures are forgiven, if it stays ready until then.
+    /// When the failure count resets, provided that the task stays ready.
     pub fn lasts_at(&self) -> Option<Time> {
         let waits = self.status.is_ready() && self.status.failures_in_a_row > 0;
         self.started.filter(|_| waits).map(|at| at.after_ms(RESTART_BACKOFF_RESET_MS))
     }
 }
 
-/// May a container that was never healthy be ended? Not within the time that it has for its start. One that writes to a volume is
-/// not asked for here: its first import may take an hour, and is cut short for ever by whoever does not wait for it.
+/// Whether a container that was never healthy has used up its startup time and may be restarted. Not applied to one
+/// that writes to a volume: its initial import may take an hour and must not be interrupted.
 fn has_had_its_time(assignment: &Assignment, check: &HealthCheck, age_ms: u64) -> bool {
     age_ms >= assignment.ready_within_ms.saturating_add(check.start_period_ms)
 }
 
-/// Does the policy leave a process at its end that failed so many times in a row? Only what is complete ends without counting
-/// as a failure.
+/// Whether the policy leaves a container stopped after `failures` consecutive failures; 0 means that it completed.
 fn is_left(policy: RestartPolicy, failures: u32) -> bool {
     failures == 0 && policy != RestartPolicy::Always || !policy.starts_again(failures)
 }
@@ -409,12 +402,12 @@ fn is_zero(count: &u32) -> bool {
     *count == 0
 }
 
-/// A moment of the wall clock on this process's clock, not after `now`.
+/// Converts a wall clock time to the agent's monotonic clock, capped at `now`.
 fn moment(at: Wall, now: Time, wall: Wall) -> Time {
     Time(now.0.saturating_sub(wall.0.saturating_sub(at.0)))
 }
 
-/// A message cut at a character within its limit.
+/// Truncates a message to `MESSAGE_MAX` bytes at a char boundary.
 pub(super) fn shortened(mut text: String) -> String {
     if text.len() > MESSAGE_MAX {
         let end = (0..=MESSAGE_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);

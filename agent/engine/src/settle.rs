@@ -1,6 +1,6 @@
-//! What an action's end means.
+//! Applies the outcome of a finished action to `Memory`.
 //!
-//! Never takes an unknown outcome for a failure of the task, nor for success: such a task waits until it was looked at.
+//! An unknown outcome is neither success nor failure: the task waits until it is observed again.
 
 use proto::id::TaskId;
 use proto::revision::{Time, Wall};
@@ -11,46 +11,44 @@ use super::backoff;
 use super::health::ImageCheck;
 use super::memory::{Memory, TaskMemory, shortened};
 
-/// Warnings of one container kept.
+/// Maximum warnings kept per container.
 const WARNINGS_MAX: usize = 8;
 
 /// How a step ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// Its image and its files are there; what its image says of health.
+    /// The image and files are in place. Carries the image's health check.
     Fetched(ImageCheck),
-    /// Its container is made; what its image says of health.
+    /// The container was created.
     Prepared {
         /// Docker's id.
         container: String,
         image_check: ImageCheck,
-        /// What the engine could not do of what it was asked for.
+        /// Warnings about settings that could not be applied.
         warnings: Vec<String>,
     },
-    /// Its `post_start` hooks were run: why one failed, if one did.
+    /// The `post_start` hooks ran. Carries the error message if one failed.
     PostStarted(Option<String>),
-    /// The image was read.
     ImageRead(ImageCheck),
-    /// It was done; what came of the container is in what was seen.
+    /// The step succeeded; the container's new state is in `Observed`.
     Done,
-    /// It was given up because the task is to stop.
+    /// The step was aborted because the task must stop.
     Cancelled,
-    /// It was not done.
     Failed(Trouble),
 }
 
-/// Why a step was not done.
+/// Why a step failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trouble {
-    /// Nothing is known: the engine did not answer, or not intelligibly.
+    /// Docker gave no usable response, so the outcome is unknown.
     Unknown(String),
-    /// Something far away failed: an image, a config, a secret.
+    /// An image, config or secret could not be downloaded.
     Fetch(String),
     Refused(String),
 }
 
 impl Memory {
-    /// A step of a task has ended.
+    /// Records the outcome of the task's step in flight.
     pub fn settle(&mut self, id: TaskId, outcome: Outcome, now: Time, wall: Wall) {
         let Some(task) = self.tasks.get_mut(&id) else { return };
         let Some(step) = task.busy.take() else { return };
@@ -68,7 +66,7 @@ impl Memory {
         }
     }
 
-    /// A step towards the end of a stranger has ended.
+    /// Records the outcome of stopping or removing an unassigned container.
     pub fn settle_stranger(&mut self, container: &str, done: bool, now: Time) {
         if done {
             self.strangers.remove(container);
@@ -77,7 +75,7 @@ impl Memory {
         }
     }
 
-    /// A volume was removed, or not.
+    /// Records the outcome of a volume removal.
     pub fn settle_volume(&mut self, name: &str, done: bool, now: Time) {
         let volume = self.volumes.entry(name.to_owned()).or_default();
         if done {
@@ -93,7 +91,7 @@ impl Memory {
         self.volumes.iter().filter(|(_, v)| v.removed).map(|(name, _)| name.clone()).collect()
     }
 
-    /// A task was looked at: whatever was unknown or suspected of it is in what was seen now.
+    /// Clears `unsure` and `suspect` after the task's containers were freshly observed.
     pub fn looked_at(&mut self, id: TaskId) {
         if let Some(task) = self.tasks.get_mut(&id) {
             task.unsure = false;
@@ -125,7 +123,7 @@ impl TaskMemory {
 
     fn failed(&mut self, step: &Step, trouble: Trouble, now: Time, wall: Wall) {
         match (step, trouble) {
-            // Whatever it is called, it serves.
+            // A failed rename is cosmetic and does not fail the task.
             (Step::Rename { .. }, trouble) => {
                 self.unsure |= matches!(trouble, Trouble::Unknown(_));
                 self.renaming.failed(now);
@@ -162,7 +160,7 @@ impl TaskMemory {
         }
     }
 
-    /// This incarnation never ran.
+    /// Marks the incarnation as failed before it ran, and schedules a retry.
     fn not_started(&mut self, message: String, delay_ms: u64, now: Time, wall: Wall) {
         self.retry_at = Some(now.after_ms(delay_ms));
         self.change(|status| {

@@ -1,7 +1,7 @@
-//! Volumes that the manifest gives no name: those that an image declares, and those written as a path alone. They hold data,
-//! so each slot has its own, and every container of the slot gets the same ones.
+//! Anonymous volumes: an image's `VOLUME`s and bare paths in the manifest. They hold data, so they belong to a replica
+//! slot and pass from each of its containers to the next.
 //!
-//! Pure. Never makes or removes one. Called by `diff` and `memory`.
+//! Pure; never creates or removes a volume. Called by `diff` and `memory`.
 
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::spec::ContainerSpec;
@@ -9,14 +9,14 @@ use proto::spec::ContainerSpec;
 use super::memory::TaskMemory;
 use super::observed::{Container, Observed, VolumesByPath};
 
-/// The volumes without a name that a container has.
+/// The container's anonymous volumes.
 pub fn unnamed(spec: &ContainerSpec, container: &Container) -> VolumesByPath {
     let all = container.volumes.iter().filter(|(path, _)| !spec.covers(path));
     all.map(|(path, name)| (path.clone(), name.clone())).collect()
 }
 
-/// What a task's next container gets, as far as it is there: from the task's last container, as the server knows it, or from
-/// another container of the slot, which a server of an earlier version cannot tell of.
+/// The anonymous volumes for a task's next container. By precedence: those of its last container, those in the
+/// assignment, and those of other containers in the slot (older servers send none).
 pub fn handed_over(
     set: &AssignmentSet,
     assignment: &Assignment,
@@ -31,8 +31,8 @@ pub fn handed_over(
     volumes
 }
 
-/// Does another container of the slot write to one of this container's volumes, or is it its turn to? Two databases on one
-/// directory destroy it.
+/// Whether another container in the slot shares an anonymous volume and is running or due to start first. Two databases
+/// on one directory would corrupt it.
 pub fn are_taken(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, container: &str) -> bool {
     let Some(own) = observed.get(container) else { return false };
     let volumes = unnamed(&assignment.container, own);

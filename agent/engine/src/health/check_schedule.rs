@@ -1,41 +1,38 @@
-//! When a container is checked, and which failures count.
+//! When to run health checks, and which failures count.
 //!
-//! Docker makes its first check `interval` after the start, or `start_interval` after it within the start period, and the next
-//! `interval` after the one before has ended. Failures count at that pace only. Between these, until the first success, checks
-//! are made more often: they find out sooner that a service is ready, and never that it is not.
+//! Docker checks `interval` after the start (`start_interval` within the start period), then `interval` after each
+//! check ends. Only failures on that schedule count. Until the first success we add early checks, which can mark a
+//! service ready sooner but never unhealthy.
 //!
-//! Who asks so early also meets what a start needs for itself: images of databases run a server for their first import, which
-//! answers a command inside the container, and stop it again. So a command's early success has to last as long as it took to
-//! come.
+//! An early check can hit a temporary server, such as the one that database images run for their initial import. So
+//! after a failure, an early exec check must keep passing for as long as its first success took.
 //!
-//! Pure: moments are the age of the container's process, in milliseconds. Used by the prober.
+//! Pure: times are the container's age in milliseconds. Used by the prober.
 
 use proto::spec::{HealthCheck, Probe};
 
-/// A manifest may say 0s; a check that never rests would starve what it checks.
+/// Minimum pause between checks, so that a tiny interval cannot starve the container.
 const PAUSE_MIN_MS: u64 = 10;
-/// A start that takes long is asked for less often: after each so many parts of the time that it took so far.
+/// Early checks back off during a slow start: the pause is at least the container's age divided by this.
 const START_PARTS: u64 = 10;
-/// Age of a container at its first check by a command. A command that comes before the server has set up its files may make
-/// them in its place: RabbitMQ then cannot read its own cookie, if the check ran as root. So early checks come when images have
-/// left root behind, and run as the server's own user. Who asks for more than one check a second in the beginning gets them at
-/// once.
+/// Delay before the first exec check. Run too early as root, it can create files that the application then cannot read
+/// (RabbitMQ's cookie). By this age images have dropped root, and the check can use the application's user. A
+/// `start_interval` below `HASTY_MS` skips the delay.
 const FIRST_COMMAND_MS: u64 = 3_000;
 const HASTY_MS: u64 = 1_000;
 
 /// When one container is checked, and which of its failures count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CheckSchedule {
-    /// The failure of a check that begins then or later counts.
+    /// Failures count for checks that begin at or after this container age.
     counts_from_ms: u64,
-    /// One has failed, and since when they pass.
+    /// Whether any check has failed so far.
     has_failed: bool,
     passing_since_ms: Option<u64>,
 }
 
 impl CheckSchedule {
-    /// Of a container that is checked from this age on. One that an earlier agent checked begins anew: nobody knows when
-    /// that one asked last.
+    /// Starts a schedule at the given container age. After an agent restart it starts over: the last check is unknown.
     pub fn begin(check: &HealthCheck, age_ms: u64) -> CheckSchedule {
         let counts_from_ms = (age_ms + check.interval_ms).max(check.start_period_ms);
         CheckSchedule { counts_from_ms, has_failed: false, passing_since_ms: None }
@@ -48,12 +45,12 @@ impl CheckSchedule {
         first_ms.min(check.interval_ms).saturating_sub(age_ms)
     }
 
-    /// Does a check that begins now come before Docker's first one, or between two of them?
+    /// Whether a check at this age is an extra one, ahead of Docker's schedule.
     pub fn is_early(&self, age_ms: u64) -> bool {
         age_ms < self.counts_from_ms
     }
 
-    /// A check has ended. Does its failure count? `None`: it passed, and it is to be seen whether that lasts.
+    /// Records a result and returns whether a failure would count. `None`: an early success, not yet trusted.
     pub fn ended(&mut self, check: &HealthCheck, begun_ms: u64, ended_ms: u64, passed: bool) -> Option<bool> {
         let counts = !self.is_early(begun_ms);
         if passed {
@@ -81,7 +78,7 @@ impl CheckSchedule {
             age if age < check.start_period_ms => check.start_interval_ms,
             age => check.start_interval_ms.max(age / START_PARTS),
         };
-        // One that is overdue, as the engine could not make it, is not asked for without a rest.
+        // A check is overdue if Docker could not run it; still pause before the retry.
         let pause = if due == 0 { early.min(check.interval_ms) } else { due.min(early) };
         pause.max(PAUSE_MIN_MS)
     }

@@ -1,6 +1,6 @@
-//! What `post_start` hooks mean for a task: it is not ready before they have succeeded, and unhealthy once one failed.
+//! How `post_start` hooks affect a task: it is not ready until they succeed, and unhealthy if one fails.
 //!
-//! Never restarts for them: as under Compose, a container whose hook failed runs on, and it is told.
+//! As in Compose, a failed hook is reported but does not restart the container.
 
 use proto::assignment::Assignment;
 use proto::task_state::{Health, Phase};
@@ -8,36 +8,35 @@ use serde::{Deserialize, Serialize};
 
 use super::{TaskMemory, shortened};
 
-/// Told of a task whose hooks run.
+/// The status message while hooks are running.
 pub(super) const RUNNING: &str = "post_start has not ended yet";
 
-/// What became of the hooks after a start.
+/// Progress of the `post_start` hooks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "snake_case")]
 pub enum PostStart {
-    /// They have not been run to their end. An agent that is killed meanwhile runs them again.
+    /// Not finished yet. They run again if the agent is killed meanwhile.
     #[default]
     Due,
     Done,
-    /// One failed: how.
+    /// A hook failed with this message.
     Failed(String),
 }
 
 impl PostStart {
-    /// Is that still to come?
     pub fn is_due(&self) -> bool {
         *self == PostStart::Due
     }
 }
 
 impl TaskMemory {
-    /// Its process runs, and its hooks have not been run yet.
+    /// Whether the container is running and its hooks have not finished.
     pub fn waits_for_hooks(&self, assignment: &Assignment) -> bool {
         let has_hooks = !assignment.container.hooks.post_start.is_empty();
         has_hooks && self.status.phase == Phase::Running && self.post_start.is_due()
     }
 
-    /// What there is to tell of its hooks; empty when all is well.
+    /// The status message about the hooks; empty if they succeeded or there are none.
     pub(super) fn words_of_hooks(&self, assignment: &Assignment) -> &str {
         match &self.post_start {
             _ if assignment.container.hooks.post_start.is_empty() => "",
@@ -47,7 +46,7 @@ impl TaskMemory {
         }
     }
 
-    /// The task's health, as its checks and its hooks together say.
+    /// Combines the health check's result, `checked`, with the state of the hooks.
     pub(super) fn with_hooks(&self, assignment: &Assignment, checked: Health) -> Health {
         match &self.post_start {
             _ if assignment.container.hooks.post_start.is_empty() => checked,
