@@ -168,7 +168,7 @@ async fn join_cluster(
         };
         match joined {
             Err(IdentityError::Enrol(error)) if error.may_pass() => {
-                tracing::warn!(%error, "not joined yet; tried again");
+                tracing::warn!(%error, "cannot join the cluster yet; retrying");
                 tokio::time::sleep(AGAIN_MIN * 2).await;
             }
             other => return other,

@@ -18,7 +18,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     proto::journal::open("info");
     proto::open_files::raise_limit();
     if let Err(error) = proto::peer::keep_memory_to_itself() {
-        tracing::warn!(%error, "core dumps of this process cannot be ruled out: it holds secrets");
+        tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");
     }
     let ended =
         tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(run(config)));
@@ -54,13 +54,13 @@ async fn run(config: Config) -> anyhow::Result<()> {
 async fn tell_service_manager(pulse: &Watchdog) {
     pulse.beyond(0).await;
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-        tracing::warn!(%error, "the service manager could not be told that the agent is ready");
+        tracing::warn!(%error, "cannot notify the service manager that the agent is ready");
     }
     let Some(limit) = sd_notify::watchdog_enabled() else { return std::future::pending().await };
     loop {
         let seen = pulse.count();
         if let Err(error) = sd_notify::notify(&[NotifyState::Watchdog]) {
-            tracing::warn!(%error, "the service manager could not be told");
+            tracing::warn!(%error, "cannot notify the service manager");
         }
         tokio::time::sleep(limit / 3).await;
         pulse.beyond(seen).await;

@@ -131,17 +131,17 @@ async fn propose(raft: &RaftHandle, plan: Plan) -> Proposed {
     match raft.propose(None, Command::ApplyPlan { plan }).await {
         Ok(Applied { outcome: Outcome::Plan { accepted, rejected, .. }, .. }) => {
             for (index, why) in &rejected {
-                tracing::debug!(index, why, "change no longer held");
+                tracing::debug!(index, why, "planned change rejected as stale");
             }
             if accepted > 0 { Proposed::Made } else { Proposed::Pause }
         }
         Ok(Applied { outcome, .. }) => {
-            tracing::error!(?outcome, "a plan had an outcome that is none of a plan's");
+            tracing::error!(?outcome, "unexpected outcome for a plan");
             Proposed::Pause
         }
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => Proposed::Lost,
         Err(error) => {
-            tracing::warn!(%error, "plan not made");
+            tracing::warn!(%error, "cannot commit the plan");
             Proposed::Pause
         }
     }

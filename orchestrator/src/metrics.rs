@@ -53,13 +53,13 @@ fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
     let seconds = |us: u64| us as f64 / 1e6;
     let metrics = [
         Metric("wherry_server_leads", "Whether this server leads.", "gauge", number(u64::from(leads))),
-        Metric("wherry_server_votes", "Whether it votes.", "gauge", number(u64::from(raft.voters.contains(&raft.id)))),
-        Metric("wherry_leader_known", "Whether it knows a leader.", "gauge", number(u64::from(raft.leader.is_some()))),
+        Metric("wherry_server_votes", "1 if a voter.", "gauge", number(u64::from(raft.voters.contains(&raft.id)))),
+        Metric("wherry_leader_known", "1 if a leader is known.", "gauge", number(u64::from(raft.leader.is_some()))),
         Metric("wherry_voters", "Servers that vote.", "gauge", raft.voters.len() as f64),
         Metric("wherry_raft_term", "The newest term it knows of.", "counter", number(raft.term)),
         Metric(
             "wherry_raft_last_log_index",
-            "The last entry on its disk.",
+            "Index of the last log entry on disk.",
             "gauge",
             number(raft.last_log.unwrap_or(0)),
         ),
@@ -72,20 +72,20 @@ fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
         Metric("wherry_state_revision", "Commands applied.", "counter", number(revision)),
         Metric(
             "wherry_commands_passed_on_total",
-            "Commands of operators that it passed on to a leader, and that were answered.",
+            "Operator commands forwarded to a leader and answered.",
             "counter",
             number(raft.passed_on),
         ),
         Metric("wherry_raft_syncs_total", "Syncs of the log since the start.", "counter", number(raft.sync.count)),
         Metric(
             "wherry_raft_sync_median_seconds",
-            "Half of the last 256 syncs were faster.",
+            "Median duration of the last 256 syncs.",
             "gauge",
             seconds(raft.sync.p50_us),
         ),
         Metric(
             "wherry_raft_sync_p99_seconds",
-            "99 of 100 of the last 256 syncs were faster.",
+            "99th percentile of the duration of the last 256 syncs.",
             "gauge",
             seconds(raft.sync.p99_us),
         ),

@@ -59,13 +59,13 @@ struct Arguments {
     /// Container range of a new cluster, such as 10.210.0.0/16
     #[arg(long, value_name = "CIDR")]
     range: Option<Cidr>,
-    /// Write figures of this server to this file every ten seconds, for Prometheus' node exporter
+    /// Write this server's metrics to this file every ten seconds, for Prometheus' node exporter
     #[arg(long, value_name = "PATH", env = "WHERRY_METRICS_FILE")]
     metrics_file: Option<PathBuf>,
-    /// Let other hosts in on this address: operators on port 7420, agents on 7421, with TLS and certificates only
+    /// Listen for other hosts on this address: operators on port 7420, agents on 7421, with TLS and certificates only
     #[arg(long, value_name = "IP", env = "WHERRY_LISTEN")]
     listen: Option<IpAddr>,
-    /// The address other hosts are told [default: that of --listen]
+    /// The address that other hosts use to reach this server [default: that of --listen]
     #[arg(long, value_name = "IP", env = "WHERRY_ADVERTISE", requires = "listen")]
     advertise: Option<IpAddr>,
 }
@@ -78,7 +78,7 @@ fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>) -> anyhow::Result<Opti
     let advertise = advertise.unwrap_or(listen);
     anyhow::ensure!(
         !advertise.is_unspecified(),
-        "--listen {listen} is every address of this host: say with --advertise IP which one other hosts are told"
+        "--listen {listen} is every address of this host: use --advertise IP to name the one that other hosts reach"
     );
     Ok(Some(Tcp { listen, advertise, operators: OPERATORS_PORT, agents: AGENTS_PORT, life: CERTIFICATE_LIFE }))
 }
@@ -88,7 +88,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     let arguments = Arguments::parse_from(words);
     proto::journal::open("info,openraft=warn");
     if let Err(error) = proto::peer::keep_memory_to_itself() {
-        tracing::warn!(%error, "core dumps of this process cannot be ruled out: it holds secrets");
+        tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");
     }
     let ended = tokio::runtime::Runtime::new()
         .map_err(anyhow::Error::from)
@@ -169,7 +169,7 @@ async fn feed_watchdog(server: &RunningServer) {
         if server.answers().await
             && let Err(error) = sd_notify::notify(&[NotifyState::Watchdog])
         {
-            tracing::warn!(%error, "the service manager could not be told");
+            tracing::warn!(%error, "cannot notify the service manager");
         }
         tokio::time::sleep(limit / 3).await;
     }

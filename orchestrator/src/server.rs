@@ -107,11 +107,11 @@ pub enum ServerError {
     Authority(#[from] AuthorityError),
     #[error(transparent)]
     Join(#[from] JoinError),
-    #[error("a server that joins others must be reached by them: name its address with --listen IP")]
+    #[error("a joining server must be reachable by the others; set its address with --listen IP")]
     JoinsUnreached,
     #[error("cannot listen on {address}: {source}; choose another address with --listen")]
     Port { address: SocketAddr, source: std::io::Error },
-    #[error("the table of rights and the calls differ: {0}; this build must not run")]
+    #[error("the permission table does not match the gRPC methods: {0}; this build must not run")]
     Rights(String),
     #[error("this server did not become leader within {LEAD_WITHIN_S} s; see its log")]
     NotLeading,
@@ -299,7 +299,7 @@ impl RunningServer {
             let _ = tokio::time::timeout(Duration::from_secs(2), task).await;
         }
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "the log did not close in order");
+            tracing::warn!(%error, "the Raft log did not shut down cleanly");
         }
         for socket in &self.sockets {
             let _ = std::fs::remove_file(socket);
@@ -351,11 +351,13 @@ fn with_neighbour(containers: Cidr, used: &[Cidr]) -> Result<ranges::Ranges, Ser
     if !(8..=28).contains(&containers.prefix()) {
         return Err(wrong("its prefix length must be between 8 and 28".to_owned()));
     }
-    let behind = u32::from(containers.last()).checked_add(1).ok_or_else(|| wrong("nothing follows it".to_owned()))?;
+    let behind = u32::from(containers.last())
+        .checked_add(1)
+        .ok_or_else(|| wrong("no service range fits after it".to_owned()))?;
     let services = Cidr::containing(behind.into(), containers.prefix()).map_err(|e| wrong(e.to_string()))?;
     match used.iter().find(|net| net.overlaps(containers) || net.overlaps(services)) {
         Some(net) => {
-            Err(wrong(format!("it, or {services} for services behind it, overlaps the host's route to {net}")))
+            Err(wrong(format!("it or the service range after it, {services}, overlaps the host's route to {net}")))
         }
         None => Ok(ranges::Ranges { containers, services }),
     }

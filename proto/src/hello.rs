@@ -28,7 +28,7 @@ pub enum HelloProblem {
         my_version: String,
         their_version: String,
     },
-    #[error("`{text}` is not a cluster id, 16 hexadecimal digits are")]
+    #[error("`{text}` is not a cluster id (16 hexadecimal digits)")]
     BadCluster { text: String },
     #[error("this side belongs to cluster {mine}, the other to {theirs}; check the address it connects to")]
     AnotherCluster { mine: ClusterId, theirs: ClusterId },

@@ -42,14 +42,14 @@ pub enum TokenError {
     #[error("this is not a join token: one begins with `wherry-agent-`, `wherry-server-` or `wherry-operator-`")]
     Other,
     /// The end is missing, or something was added.
-    #[error("the join token has {found} characters where {wanted} belong: copy it whole, or make a new one")]
+    #[error("the join token has {found} characters instead of {wanted}: copy it whole, or make a new one")]
     Length {
         /// The number of characters after the prefix.
         found: usize,
         wanted: usize,
     },
     /// A character was changed.
-    #[error("the join token was changed on its way (its checksum does not hold): copy it again, or make a new one")]
+    #[error("the join token is damaged (its checksum does not match): copy it again, or make a new one")]
     Damaged,
     #[error("this join token is for {}, {}'s is needed: `ctl token create {wanted}`", one(found), one(wanted))]
     Kind { found: &'static str, wanted: &'static str },

@@ -144,7 +144,7 @@ pub fn asks(container: &ContainerSpec, volumes: &Volumes, sockets: &[&str]) -> V
 
 fn host_path(path: &str, sockets: &[&str], asks: &mut Vec<(Permission, String)>) {
     if reaches_a_socket(path, sockets) {
-        asks.push((Permission::EngineSocket, format!("the host path {path}, by which the engine can be told")));
+        asks.push((Permission::EngineSocket, format!("the host path {path}, which gives control of the engine")));
     }
     // Mounting just the socket needs only `EngineSocket`, not `HostPaths`.
     if !is_a_socket(path, sockets) {
@@ -355,7 +355,7 @@ impl FromStr for Permission {
     fn from_str(text: &str) -> Result<Permission, String> {
         Permission::ALL.into_iter().find(|p| p.word() == text).ok_or_else(|| {
             let words: Vec<&str> = Permission::ALL.iter().map(|p| p.word()).collect();
-            format!("there is no permission `{text}`; write some of {}", words.join(", "))
+            format!("there is no permission `{text}`; choose from {}", words.join(", "))
         })
     }
 }
@@ -393,7 +393,7 @@ impl fmt::Display for Lack {
                 write!(f, "start its agent, or `ctl dev`, with --allow {}", words.join(","))
             }
             Lack::Ability(Ability::ContainerKeys | Ability::LaterContainerKeys) => {
-                write!(f, "its agent is of an earlier version, which would overlook keys of the container; upgrade it")
+                write!(f, "its agent is too old and would ignore some of the container's settings; upgrade it")
             }
             Lack::Ability(Ability::VolumeSubpath) => {
                 write!(f, "its engine cannot mount a part of a volume (`subpath`); that takes Docker Engine 26.0")

@@ -38,7 +38,7 @@ async fn a_token_that_does_not_hold_is_refused_with_what_to_do() {
     // Cut short and changed are noticed before anybody is asked.
     says(
         &good[..good.len() - 3].parse::<JoinToken>().expect_err("cut").to_string(),
-        &["characters where", "copy it whole"],
+        &["characters instead of", "copy it whole"],
     );
     says(&good.replace("agent", "operator").parse::<JoinToken>().expect_err("changed").to_string(), &["checksum"]);
     let wrong_kind = JoinToken::read(&good, TokenKind::Operator).expect_err("another kind").to_string();
@@ -111,7 +111,7 @@ async fn a_node_comes_back_under_its_name_with_its_own_key_only() {
     let remote = other.remote().expect("an identity");
     renew(&other, &remote).await.expect("is known");
     let remote = first.remote().expect("an identity");
-    says(&words(renew(&first, &remote).await), &["has another key now", "join again with a fresh token"]);
+    says(&words(renew(&first, &remote).await), &["has a new key", "join again with a fresh token"]);
     // A node that joined on the server's host, without a key, is not taken over by a token either.
     let local = site.run_agent("local", agent::session::Door::Unix(site.dir.path().join("agents.sock")));
     let id = until("it is registered", async || {
@@ -141,7 +141,10 @@ async fn a_certificate_that_does_not_hold_is_refused_with_what_to_do() {
     // One that trusts this cluster and shows a certificate of the other.
     let here = site.operator("gus", "admin", "").await;
     let mixed = mixed(&here, &foreign);
-    says(&ask(&mixed, site.operators()).await.expect_err("another cluster's certificate"), &["is of another cluster"]);
+    says(
+        &ask(&mixed, site.operators()).await.expect_err("another cluster's certificate"),
+        &["belongs to another cluster"],
+    );
     elsewhere.shutdown().await;
     site.shutdown().await;
 }

@@ -249,7 +249,7 @@ async fn a_snapshot_that_rots_is_neither_sent_nor_begun_with() {
     rot(&lab, leader, &snapshots(&lab, leader));
     lab.start(late).await;
     same_state(&lab).await;
-    assert!(lab.log(leader).contains("State is written anew in its place"), "nothing was sent: {}", lab.log(leader));
+    assert!(lab.log(leader).contains("damaged; writing a new one"), "nothing was sent: {}", lab.log(leader));
     assert!((0..3).all(|at| lab.runs(at)), "it took another with it");
 
     // While it is stopped: the newest alone, and it begins with the one before.

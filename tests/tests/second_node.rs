@@ -178,11 +178,11 @@ async fn a_stolen_certificate_speaks_for_its_own_node_only() {
     let mut other = AgentsClient::new(channel_as(&stolen, site.agents()));
     let refused = other.fetch_blob(fetch(victim)).await.expect_err("in another's name");
     assert_eq!(refused.code(), Code::PermissionDenied);
-    assert!(refused.message().contains("does not speak for node 00000000000000a1"), "{refused}");
+    assert!(refused.message().contains("may not act for node 00000000000000a1"), "{refused}");
     let refused = other.fetch_blob(fetch(thief)).await.expect_err("in its own name: nothing of its mounts it");
     assert!(refused.message().contains("no task of node 00000000000000b2 mounts"), "{refused}");
     let refused = open(&site, &stolen, victim).await.map(|_| ()).expect_err("a session in another's name");
-    assert!(refused.message().contains("does not speak for node"), "{refused}");
+    assert!(refused.message().contains("may not act for node"), "{refused}");
 
     // A log that the victim is asked for is not fed by another.
     let logs = v1::LogsRequest {

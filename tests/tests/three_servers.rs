@@ -128,7 +128,7 @@ async fn any_server_answers_and_one_may_go() {
         (refused.code() == Code::FailedPrecondition).then_some(refused)
     })
     .await;
-    assert!(refused.message().contains("could not decide any more"), "{refused}");
+    assert!(refused.message().contains("would lose its quorum"), "{refused}");
 
     // It comes back with the same line, and everything is as before.
     council.start(leader).await;

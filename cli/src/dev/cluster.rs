@@ -66,7 +66,7 @@ struct Agent {
 pub async fn start(config: DevConfig) -> anyhow::Result<Cluster> {
     proto::open_files::raise_limit();
     if let Err(error) = proto::peer::keep_memory_to_itself() {
-        tracing::warn!(%error, "core dumps of this process cannot be ruled out: it holds secrets");
+        tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");
     }
     let is_new = !config.server_dir().join("server-id").exists();
     let turn = if is_new { Some(Turn::take().await) } else { None };

@@ -56,7 +56,7 @@ impl Authenticator {
                 let holds = shown.name.cluster == joins && now < shown.name.until;
                 holds.then_some(Caller::Server(*id)).ok_or_else(|| {
                     Status::unauthenticated(format!(
-                        "the certificate of {} is of another cluster, or expired",
+                        "the certificate of {} belongs to another cluster or has expired",
                         shown.name.subject
                     ))
                 })

@@ -57,11 +57,9 @@ impl CallContext {
         let leaf = request.extensions().get::<Arc<Peer>>().and_then(|peer| peer.certificate.as_ref());
         let certificate = match leaf.filter(|_| !authenticator.local) {
             None => None,
-            Some(leaf) => Some(
-                peer_cert::read(leaf)
-                    .map(Arc::new)
-                    .ok_or_else(|| Status::unauthenticated("the certificate shown names nobody; join with a token"))?,
-            ),
+            Some(leaf) => Some(peer_cert::read(leaf).map(Arc::new).ok_or_else(|| {
+                Status::unauthenticated("the client certificate contains no Wherry identity; join with a token")
+            })?),
         };
         let is_server = certificate.as_ref().is_some_and(|shown| matches!(shown.name.subject, Subject::Server(_)));
         let on_behalf_of = delegation::of(request).filter(|_| is_server);
@@ -74,7 +72,10 @@ impl CallContext {
 
     /// The context that `Gate` stored in the request's extensions.
     pub fn of(extensions: &Extensions) -> Result<Arc<CallContext>, Status> {
-        extensions.get().cloned().ok_or_else(|| Status::internal("the call came past the gate"))
+        extensions
+            .get()
+            .cloned()
+            .ok_or_else(|| Status::internal("the call was not authenticated; this is a bug in the server"))
     }
 
     /// The context for a sub-call of `path` by the same caller, such as one change in a `MakeChanges` stream.

@@ -53,7 +53,7 @@ impl Caller {
         let subject = &name.subject;
         if Some(name.cluster) != state.cluster() || name.epoch > state.epoch() {
             return Err(Status::unauthenticated(format!(
-                "the certificate of {subject} is of cluster {} epoch {}, which is not this one; check the address",
+                "the certificate of {subject} belongs to cluster {} epoch {}, not to this cluster; check the address",
                 name.cluster, name.epoch.0
             )));
         }
@@ -68,7 +68,7 @@ impl Caller {
         let known = state.identity(subject).ok_or_else(|| unknown(state, subject))?;
         if known.key != *key {
             return Err(Status::unauthenticated(format!(
-                "{subject} has another key now, this certificate is of an earlier one; join again with a fresh token"
+                "{subject} has a new key, and this certificate is for the old one; join again with a fresh token"
             )));
         }
         Caller::known(subject, &known.grant)
@@ -79,7 +79,7 @@ impl Caller {
         match self {
             Caller::Local => Ok(()),
             Caller::Agent(own) if *own == node => Ok(()),
-            other => Err(Status::permission_denied(format!("{other} does not speak for node {node}"))),
+            other => Err(Status::permission_denied(format!("{other} may not act for node {node}"))),
         }
     }
 
@@ -88,7 +88,7 @@ impl Caller {
         match self {
             Caller::Local => Ok(None),
             Caller::Agent(node) => Ok(Some(*node)),
-            other => Err(Status::permission_denied(format!("{other} is no agent"))),
+            other => Err(Status::permission_denied(format!("{other} is not an agent"))),
         }
     }
 

@@ -76,7 +76,7 @@ impl Caller {
             (Subject::Operator(name), Grant::Operator { role, project, .. }) => {
                 Ok(Caller::Operator { name: name.clone(), role: *role, project: project.clone() })
             }
-            _ => Err(Status::unauthenticated(format!("{subject} is known as something else"))),
+            _ => Err(Status::unauthenticated(format!("{subject} is enrolled as a different kind of identity"))),
         }
     }
 

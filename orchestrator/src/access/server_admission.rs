@@ -33,7 +33,7 @@ pub fn hears(state: &State, id: ServerId, call: &str) -> Result<(), Status> {
     }
     if state.was_removed(id) {
         return Err(Status::unauthenticated(format!(
-            "{subject} was removed; let it join anew with an empty data directory and a new join token"
+            "{subject} was removed; join it again with an empty data directory and a new join token"
         )));
     }
     match OF_THE_LOG.contains(&call) {

@@ -24,7 +24,8 @@ impl Api {
         let filter = Filter::of(&request)?;
         let state = self.present();
         if let Some(after) = request.after.filter(|after| *after > state.events_made()) {
-            let message = format!("event {after} is not of this cluster, which has told {}", state.events_made());
+            let message =
+                format!("event {after} does not exist; this cluster's latest event is {}", state.events_made());
             return Err(Status::new(Code::OutOfRange, message));
         }
         let reader =

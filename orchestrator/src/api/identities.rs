@@ -33,8 +33,8 @@ impl Api {
             return Err(refusal::wrong_field("uses", &format!("between 1 and {USES_MAX}"), "make several tokens"));
         }
         if !(1..=VALID_MAX_MS).contains(&request.valid_ms) {
-            let hint = "who has joined stays, whatever becomes of the token";
-            return Err(refusal::wrong_field("expires", "at most 30 days, and later than now", hint));
+            let hint = "nodes and operators that joined keep their access after the token expires";
+            return Err(refusal::wrong_field("expires", "must be in the future, by at most 30 days", hint));
         }
         let made = self.clock.wall();
         let expires = Wall(made.0.saturating_add(request.valid_ms));
@@ -109,7 +109,7 @@ fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant)
             let name = name.parse().map_err(|e| wrong("name", format!("{e}")))?;
             Ok((TokenKind::Operator, Grant::Operator { role, project, name }))
         }
-        other => Err(wrong("kind", format!("`{other}` is none of agent, operator, server"))),
+        other => Err(wrong("kind", format!("`{other}` is not agent, operator or server"))),
     }
 }
 

@@ -82,7 +82,7 @@ impl Api {
         let state = self.present();
         let count = wanted(&state, &targets).count();
         if count > TASKS_MAX {
-            let message = format!("these are {count} containers, of at most {TASKS_MAX}; name services or slots");
+            let message = format!("{count} containers match, but the limit is {TASKS_MAX}; name services or slots");
             return Err(Status::invalid_argument(message));
         }
         let (events, arriving) = mpsc::unbounded_channel();
@@ -136,7 +136,7 @@ struct Target {
 impl Target {
     fn of(wire: v1::LogTarget) -> Result<Target, Status> {
         if wire.project.is_empty() || (wire.service.is_empty() && wire.slot.is_some()) {
-            return Err(Status::invalid_argument("a target is a project, one of its services, or a slot of that"));
+            return Err(Status::invalid_argument("a log target must be a project, a service or a service's slot"));
         }
         Ok(Target { project: wire.project, service: wire.service, slot: wire.slot.map(Slot) })
     }
@@ -216,7 +216,7 @@ impl Reading {
                 }
                 () = sleep_until(until.unwrap_or(self.begun)), if until.is_some() => {}
                 () = self.stop.cancelled() => return Err(going_down()),
-                () = self.answer.closed() => return Err(Status::cancelled("nobody reads it")),
+                () = self.answer.closed() => return Err(Status::cancelled("the client disconnected")),
             }
         }
     }
@@ -291,7 +291,7 @@ impl Reading {
         }
         self.waiting_bytes = 0;
         let chunk = v1::LogChunk { lines: std::mem::take(&mut self.waiting), ..v1::LogChunk::default() };
-        self.answer.send(Ok(chunk)).await.map_err(|_| Status::cancelled("nobody reads it"))
+        self.answer.send(Ok(chunk)).await.map_err(|_| Status::cancelled("the client disconnected"))
     }
 }
 

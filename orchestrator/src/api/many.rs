@@ -39,9 +39,7 @@ impl Api {
             async move {
                 let answer = match change?.change {
                     Some(change) => api.make(&stream_call, change).await,
-                    None => {
-                        Err(Status::invalid_argument("a change of a kind that this server does not know; upgrade it"))
-                    }
+                    None => Err(Status::invalid_argument("this server does not know this kind of change; upgrade it")),
                 };
                 Ok(v1::ChangeAnswer {
                     answer: Some(answer.unwrap_or_else(|why| Answer::Refused(refusal::to_message(&why)))),

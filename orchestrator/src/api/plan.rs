@@ -26,7 +26,7 @@ impl Api {
         let now = self.raft.now().unwrap_or(state.clock());
         let wall = self.clock.wall();
         let Command::PutProject { spec, expected_release, prune } = put_project(request, state.version())? else {
-            return Err(Status::internal("a request to apply stands for another command"));
+            return Err(Status::internal("the apply request produced an unexpected command"));
         };
         let foreseen = tokio::task::spawn_blocking(move || {
             let (project, uploads) = (spec.name.clone(), uploads(&state, &spec));

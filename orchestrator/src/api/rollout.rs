@@ -27,7 +27,7 @@ impl Api {
             v1::RolloutAction::Pause => Steer::Pause,
             v1::RolloutAction::Resume => Steer::Resume,
             v1::RolloutAction::Undo => Steer::Undo { to: request.to_release },
-            v1::RolloutAction::Unspecified => return Err(Status::invalid_argument("action: none is named")),
+            v1::RolloutAction::Unspecified => return Err(Status::invalid_argument("action: missing")),
         };
         let project = service.project.clone();
         let outcome = self.change(call, request.request, Command::SteerRollout { service, how }).await?;

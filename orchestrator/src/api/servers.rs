@@ -107,7 +107,7 @@ impl Api {
     ) -> Result<v1::ChangeResponse, Status> {
         let (state, seen) = self.seen_by_leader()?;
         let id = named(&state, &request.server)?;
-        let member = seen.member(id).ok_or_else(|| not_now(&format!("server {id} is no member yet")))?;
+        let member = seen.member(id).ok_or_else(|| not_now(&format!("server {id} is not a member yet")))?;
         if member.votes {
             return Ok(v1::ChangeResponse { revision: state.revision().0, changed: false });
         }
@@ -120,13 +120,13 @@ impl Api {
             let others = seen.members.iter().filter(|m| m.votes && m.id != seen.own);
             let Some(leaves) = others.max_by_key(|m| (m.silent, m.is_behind, m.id)) else {
                 return Err(not_now(
-                    "two voters survive no more than one: add a third server, and both vote by themselves",
+                    "two voters are no safer than one; add a third server, and both are promoted automatically",
                 ));
             };
             voters.remove(&leaves.id);
         }
         if !seen.could_decide(&voters) {
-            return Err(not_now("too few of the voters would answer to decide anything"));
+            return Err(not_now("too few of the new voters are reachable to form a quorum"));
         }
         let chosen = self.change(call, request.request, Command::PromoteServer { id }).await?;
         self.raft.set_voters(voters).await.map_err(|e| Status::unavailable(e.to_string()))?;
@@ -147,12 +147,12 @@ impl Api {
         let mut left = seen.voters();
         if left.remove(&id) {
             if left.is_empty() {
-                return Err(not_now("it is the only voter: without it there is no cluster; add servers first"));
+                return Err(not_now("this server is the only voter and cannot be removed; add servers first"));
             }
             if !seen.could_decide(&left) {
                 return Err(not_now(&format!(
-                    "of the {} voters that would stay only {} answer, and {} are needed: the cluster could not decide any more; \
-                     bring one back, or add a server first",
+                    "of the {} voters that would stay only {} answer, and {} are needed: the cluster would lose its \
+                     quorum; bring one back, or add a server first",
                     left.len(),
                     seen.answering(&left),
                     left.len() / 2 + 1
@@ -162,7 +162,7 @@ impl Api {
         if id == self.raft.id() {
             return match self.raft.hand_over().await {
                 Some(next) => Err(not_leading(&format!("server {} leads now", next.id))),
-                None => Err(not_now("it leads, and no other server takes over; try again")),
+                None => Err(not_now("this server is the leader, and no other server took over; try again")),
             };
         }
         changes::changed(&self.change(call, request.request, Command::RemoveServer { id }).await?)

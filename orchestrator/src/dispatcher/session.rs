@@ -59,7 +59,7 @@ pub(super) async fn open(
     let first =
         incoming.next().await.ok_or_else(|| Status::invalid_argument("the stream ended before its hello"))??;
     let Some(FromAgent::Hello(hello)) = first.message else {
-        return Err(Status::invalid_argument("the first message of a session is its hello"));
+        return Err(Status::invalid_argument("the first message of a session must be a hello"));
     };
     let wants_token = hello.wants_join_token && *caller == Caller::Local;
     let knows_images = hello.hello.as_ref().is_some_and(|h| h.features.iter().any(|f| f == proto::hello::IMAGES));
@@ -192,7 +192,7 @@ impl Session {
         let Inner { raft, authority, clock, .. } = &*self.door;
         match enrolment::offer(raft, authority, self.node, clock.wall(), servers).await {
             Ok(offer) => drop(self.send(ToAgent::JoinOffer(offer)).await),
-            Err(error) => tracing::warn!(node = %self.node, %error, "the agent knows this server only"),
+            Err(error) => tracing::warn!(node = %self.node, %error, "no join token; the agent cannot fail over"),
         }
     }
 
@@ -231,7 +231,7 @@ impl Session {
                 let _ = self.door.leases.send(LeaseEvent::Heard(self.node));
                 let has = (Revision(beat.assignment_revision), Revision(beat.endpoint_revision));
                 if self.delivery().beat(has.0, has.1) {
-                    tracing::warn!(node = %self.node, "the agent does not go by what it was sent; sent again");
+                    tracing::warn!(node = %self.node, "the agent missed an assignment or endpoint update; resending");
                     self.news.notify_one();
                 }
                 self.send(ToAgent::Heartbeat(v1::HeartbeatEcho { number: beat.number })).await;
@@ -245,7 +245,7 @@ impl Session {
             FromAgent::Conditions(conditions) => Report::Conditions(conditions),
             FromAgent::Fingerprint(info) => Report::Fingerprint(info),
         };
-        reports.try_send(report).map_err(|_| "more reports at once than an agent sends")
+        reports.try_send(report).map_err(|_| "too many pending reports from the agent")
     }
 
     /// Proposes reports in order. An invalid report ends the session; the agent resends those that fail to commit.
@@ -273,7 +273,7 @@ impl Session {
             Ok(())
         } else {
             // Conditions are not acknowledged: a new session sends them again.
-            Err("conditions could not be logged".to_owned())
+            Err("cannot commit the node's conditions".to_owned())
         }
     }
 
@@ -294,17 +294,17 @@ impl Session {
     async fn take_fingerprint(&self, info: v1::NodeInfo) -> Result<(), String> {
         let info = NodeInfo::try_from(info).map_err(|e| e.to_string())?;
         if info.id != self.node {
-            return Err(format!("a fingerprint of node {} came in this session", info.id));
+            return Err(format!("the agent sent the fingerprint of another node, {}", info.id));
         }
         let logged = self.propose(Command::RegisterNode { info }).await;
-        logged.then_some(()).ok_or_else(|| "a fingerprint could not be logged".to_owned())
+        logged.then_some(()).ok_or_else(|| "cannot commit the node's fingerprint".to_owned())
     }
 
     async fn propose(&self, command: Command) -> bool {
         match self.door.raft.propose(None, command).await {
             Ok(_) => true,
             Err(error) => {
-                tracing::warn!(node = %self.node, %error, "report not logged");
+                tracing::warn!(node = %self.node, %error, "cannot commit the agent's report");
                 false
             }
         }

@@ -102,7 +102,7 @@ impl EnrolmentService {
         let proved =
             proves_enrolment(&request.public_key, &request.proof, cluster, request.token, &request.kind, &request.node);
         if request.public_key.len() != KEY_BYTES || !proved {
-            return Err(Status::permission_denied("the caller did not prove that it has the key it wants known"));
+            return Err(Status::permission_denied("the caller did not prove that it holds the private key"));
         }
         let token = state.token(request.token).ok_or_else(|| refused(&Rejection::NoToken(request.token)))?;
         if !proto::digest::same(token.hash.as_bytes(), hash.as_bytes()) {
@@ -160,7 +160,7 @@ impl Enrolment for EnrolmentService {
         let subject = match CallContext::of(request.extensions())?.caller() {
             Caller::Agent(node) => Subject::Agent(*node),
             Caller::Operator { name, .. } => Subject::Operator(name.clone()),
-            _ => return Err(Status::unauthenticated("only who has a certificate gets a new one")),
+            _ => return Err(Status::unauthenticated("renewal needs an agent or operator certificate")),
         };
         let state = self.raft.state().borrow().clone();
         let known =

@@ -193,7 +193,7 @@ async fn farewell(mut socket: TcpStream) {
 impl Backoff {
     fn failed(&mut self, error: &io::Error) {
         if self.wait.is_none() {
-            tracing::error!(%error, "no connection can be accepted; trying on, and closing unfinished ones");
+            tracing::error!(%error, "cannot accept connections; closing unauthenticated ones and retrying");
         }
         let wait = self.wait.map_or(BACKOFF_FIRST, |wait| (wait * 2).min(BACKOFF_MAX));
         self.wait = Some(wait);

@@ -91,7 +91,7 @@ impl Conn {
         }
         Err(io::Error::new(
             io::ErrorKind::ConnectionAborted,
-            "closed by the listener: silent for too long, or for another",
+            "closed by the listener: idle for too long, or evicted for a new connection",
         ))
     }
 

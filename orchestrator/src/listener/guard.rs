@@ -131,12 +131,12 @@ impl From<IpAddr> for Origin {
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Limit::Handshakes => "handshakes of all",
+            Limit::Handshakes => "handshakes in total",
             Limit::HandshakesPerAddress => "handshakes of one address",
-            Limit::Strangers => "without certificate of all",
-            Limit::StrangersPerAddress => "without certificate of one address",
+            Limit::Strangers => "without certificate in total",
+            Limit::StrangersPerAddress => "without certificate per address",
             Limit::PerAddress => "connections of one address",
-            Limit::Known => "with certificate of all",
+            Limit::Known => "with certificate in total",
         })
     }
 }

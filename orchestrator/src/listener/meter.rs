@@ -99,9 +99,9 @@ mod tests {
         assert_eq!(
             said,
             [
-                "connections turned away by limits: 1 (without certificate of all); handshakes failed: 0, too slow: 100; in all 101 since the start",
-                "connections turned away by limits: 10 (without certificate of all); handshakes failed: 0, too slow: 1000; in all 1111 since the start",
-                "connections turned away by limits: 10 (without certificate of all); handshakes failed: 0, too slow: 1000; in all 2121 since the start",
+                "connections turned away by limits: 1 (without certificate in total); handshakes failed: 0, too slow: 100; in all 101 since the start",
+                "connections turned away by limits: 10 (without certificate in total); handshakes failed: 0, too slow: 1000; in all 1111 since the start",
+                "connections turned away by limits: 10 (without certificate in total); handshakes failed: 0, too slow: 1000; in all 2121 since the start",
             ]
         );
         assert_eq!(words.due(&counts, Duration::from_secs(60)), None, "said before");

@@ -78,7 +78,7 @@ pub fn listen(
         tracing::warn!(
             connections = fitting.connections,
             asked = limits.connections,
-            "few open files are allowed: the listener takes fewer connections; raise LimitNOFILE"
+            "the open file limit is low, so the listener accepts fewer connections; raise LimitNOFILE"
         );
     }
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;

@@ -81,7 +81,7 @@ pub async fn keep(raft: RaftHandle, stop: CancellationToken) {
             continue;
         }
         if let Err(error) = step(&raft, &state).await {
-            tracing::warn!(%error, "the members are not as they should be yet");
+            tracing::warn!(%error, "cannot update the Raft membership; retrying");
         }
     }
 }
@@ -93,11 +93,11 @@ async fn step(raft: &RaftHandle, state: &State) -> Result<(), RaftError> {
     match rules::next(&view(raft, state)) {
         None => Ok(()),
         Some(MembershipStep::Voters(voters)) => {
-            tracing::info!(voters = %shown(&voters), "the voters change");
+            tracing::info!(voters = %shown(&voters), "changing the voters");
             raft.set_voters(voters).await
         }
         Some(MembershipStep::Drop(id)) => {
-            tracing::info!(server = %id, "a server that was removed is no member any more");
+            tracing::info!(server = %id, "dropping a removed server from the Raft group");
             raft.drop_learner(id).await
         }
     }
@@ -110,7 +110,7 @@ async fn admit_one(raft: &RaftHandle, state: &State) -> Result<bool, RaftError> 
         let info = &server.info;
         let is_right = members.iter().any(|peer| peer.id == info.id && peer.address == info.peers);
         if !is_right {
-            tracing::info!(server = %info.id, address = info.peers, "a member, and where it is reached");
+            tracing::info!(server = %info.id, address = info.peers, "adding or updating a Raft member");
             raft.admit(info.id, &info.peers).await?;
             return Ok(true);
         }

@@ -52,7 +52,7 @@ impl AuthorityWatch {
                 tokio::select! {
                     found = authority(&raft, &sealer, &*clock) => match found {
                         Ok(authority) => drop(sender.send_replace(Some(authority))),
-                        Err(error) => tracing::error!(%error, "the cluster's authority is not known"),
+                        Err(error) => tracing::error!(%error, "cannot load the cluster's CA"),
                     },
                     () = stop.cancelled() => {}
                 }
@@ -89,7 +89,7 @@ async fn authority(raft: &RaftHandle, sealer: &Sealer, clock: &dyn Clock) -> Res
             match Authority::open(kept, cluster, sealer) {
                 Err(AuthorityError::Seal(error @ SealError::OtherKey { .. })) => {
                     if !std::mem::replace(&mut is_told, true) {
-                        tracing::warn!(%error, "the cluster's authority does not open here yet");
+                        tracing::warn!(%error, "cannot decrypt the cluster's CA key yet");
                     }
                 }
                 opened => return opened.map(Arc::new),
@@ -102,7 +102,7 @@ async fn authority(raft: &RaftHandle, sealer: &Sealer, clock: &dyn Clock) -> Res
                     Ok(_) => {}
                     Err(error @ ProposeError::Stopped) => return Err(AuthorityError::Tls(error.to_string())),
                     Err(error) => {
-                        tracing::warn!(%error, "the authority is not founded yet");
+                        tracing::warn!(%error, "cannot create the cluster's CA; retrying");
                         tokio::time::sleep(AGAIN).await;
                     }
                 }
@@ -160,7 +160,7 @@ impl CertificateRenewal {
                 };
                 match renewed.and_then(|identity| self.shown(identity)) {
                     Ok(config) => drop(sender.send_replace(Arc::new(config))),
-                    Err(error) => tracing::error!(%error, "this server's certificate is not renewed"),
+                    Err(error) => tracing::error!(%error, "cannot renew this server's certificate"),
                 }
                 pause = renewal(self.life);
             }

@@ -36,7 +36,7 @@ pub enum SealError {
     #[error("sealing key {0} is in use, and this server does not have it; it asks the leader for it")]
     NotHeld(String),
     /// The key file already holds the maximum number of keys.
-    #[error("the sealing key {path} holds {keys} keys already, of which none was given up yet; try again")]
+    #[error("the sealing key {path} holds {keys} keys already, the maximum; try again when the old ones are deleted")]
     TooMany { path: PathBuf, keys: usize },
     #[error("content {digest} does not authenticate: it was changed after it was sealed")]
     Broken { digest: BlobDigest },
@@ -45,7 +45,7 @@ pub enum SealError {
     NotGiven,
     /// A joining server's key file already holds a different key.
     #[error(
-        "{path} holds another sealing key than the cluster's: name another file with --seal-key, or move that one away"
+        "{path} holds a sealing key that is not the cluster's: name another file with --seal-key, or move that one away"
     )]
     AnotherIsThere { path: PathBuf },
     #[error("the system gives no random bytes: {0}")]

@@ -33,7 +33,7 @@ pub(super) fn read(dir: &Path) -> Result<Earlier, RaftError> {
     remove_unfinished(dir).map_err(RaftError::io("clean", dir))?;
     let unusable = |e: sled::Error| {
         let cause = match &e {
-            sled::Error::Corruption { .. } => "what it holds does not match its checksums".to_owned(),
+            sled::Error::Corruption { .. } => "its contents do not match their checksums".to_owned(),
             other => other.to_string(),
         };
         RaftError::Database { path: dir.to_owned(), cause }

@@ -18,7 +18,7 @@ pub enum RaftError {
     /// The `server-id` file exists, but the Raft log is missing.
     #[error(
         "{} belongs to server {id}, but its log in {} is gone or empty: a server that lost its log cannot come back under its old id. \
-         Restore the directory from a backup, or remove the server from the cluster (ctl server remove {id}), empty the directory and let it join anew",
+         Restore the directory from a backup, or remove the server from the cluster (ctl server remove {id}), empty the directory and join it again",
         dir.display(), store.display()
     )]
     Wiped {
@@ -30,7 +30,7 @@ pub enum RaftError {
     /// The `server-id` file and the Raft log belong to different servers.
     #[error(
         "{} says server {file}, but the log in {} was written by server {stored}: two directories were mixed, or the file is damaged. \
-         Restore what belongs together from a backup",
+         Restore both from the same backup",
         file_path.display(), store.display()
     )]
     Mixed {
@@ -92,7 +92,7 @@ pub enum RaftError {
 }
 
 const REPLACE_SERVER: &str = "Restore this data directory from a backup, or remove the server from the cluster, \
-    empty the directory and let it join anew";
+    empty the directory and join it again";
 
 impl RaftError {
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RaftError {

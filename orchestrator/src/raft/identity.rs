@@ -78,6 +78,6 @@ impl DataDir {
 
 fn draw_id(dir: &Path) -> Result<ServerId, RaftError> {
     let drawn = getrandom::u64()
-        .map_err(|e| RaftError::io("draw a random server id for", dir)(std::io::Error::other(e.to_string())))?;
+        .map_err(|e| RaftError::io("generate a server id for", dir)(std::io::Error::other(e.to_string())))?;
     Ok(ServerId(drawn))
 }

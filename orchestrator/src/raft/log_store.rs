@@ -98,7 +98,7 @@ impl LogStore {
     /// Opens or creates the store and verifies every entry. Corruption is an error and is not repaired. Blocks.
     pub(super) fn open(dir: &Path, fault: Fault, meter: Arc<Meter>) -> Result<LogStore, RaftError> {
         disk::create_private_dir(dir).map_err(RaftError::io("create", dir))?;
-        let (mark, reached) = SyncMarker::open(dir).map_err(RaftError::io("open the mark of the log in", dir))?;
+        let (mark, reached) = SyncMarker::open(dir).map_err(RaftError::io("open the log's sync marker in", dir))?;
         prepare(dir)?;
         let store = Store {
             database: open_database(dir)?,
@@ -174,7 +174,7 @@ fn prepare(dir: &Path) -> Result<(), RaftError> {
         make().map_err(RaftError::io("make", &path))?;
     }
     if takes_over {
-        tracing::info!(dir = %dir.display(), "the log of an earlier release was taken over");
+        tracing::info!(dir = %dir.display(), "migrated the Raft log of an earlier release");
         earlier::remove(dir).map_err(RaftError::io("clean", dir))?;
     }
     Ok(())
@@ -315,7 +315,7 @@ impl Store {
         if marked == Some(reached) {
             return Ok(());
         }
-        self.mark.begin(&self.dir, reached).map_err(RaftError::io("write the mark of the log in", &self.dir))
+        self.mark.begin(&self.dir, reached).map_err(RaftError::io("write the log's sync marker in", &self.dir))
     }
 
     /// Runs a write transaction that also persists the commit index, if it has changed.

@@ -151,7 +151,7 @@ impl RaftHandle {
         let end = Instant::now() + CAUGHT_UP_WITHIN;
         while !self.has_all(next.id) {
             if Instant::now() >= end {
-                tracing::warn!(to = %next.id, "leadership is not handed over: that server does not catch up");
+                tracing::warn!(to = %next.id, "cannot hand over leadership: the target server did not catch up");
                 return false;
             }
             tokio::time::sleep(LOOK).await;

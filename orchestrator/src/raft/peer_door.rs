@@ -96,7 +96,7 @@ impl PeerDoor {
     pub async fn take_lead(&self, from: ServerId) -> Result<(), TransportError> {
         let vote = self.present_vote().await?;
         if !vote.committed || vote.leader_id.voted_for() != Some(from.0) {
-            let cause = format!("server {from} does not lead it, and cannot hand leadership over");
+            let cause = format!("server {from} does not lead this server and cannot hand over leadership");
             return Err(TransportError::Unreachable { to: self.id, cause });
         }
         tokio::time::sleep((self.lease + LEASE_MARGIN).saturating_sub(self.heard.silence())).await;
@@ -125,7 +125,7 @@ impl PeerDoor {
         let arrived = snapshot.snapshot.clone();
         let checked = tokio::task::spawn_blocking(move || arrived.check()).await;
         if let Err(error) = checked.map_err(std::io::Error::other).flatten() {
-            tracing::warn!(%error, "a snapshot of the leader arrived damaged, it is to be sent again");
+            tracing::warn!(%error, "received a damaged snapshot; the leader will send it again");
             return Err(PeerError::Broken(error.to_string()));
         }
         let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(|e| self.stopped(e))?;
@@ -163,9 +163,9 @@ impl PeerDoor {
         mut parts: impl Stream<Item = Result<v1::SnapshotPart, E>> + Unpin,
     ) -> Result<v1::PeerMessage, PeerError> {
         let broken = |cause: String| PeerError::Broken(cause);
-        let first = parts.next().await.ok_or_else(|| broken("it has no part".to_owned()))?;
+        let first = parts.next().await.ok_or_else(|| broken("the stream was empty".to_owned()))?;
         let first = first.map_err(|e| broken(e.to_string()))?;
-        let described = first.description.ok_or_else(|| broken("its first part does not describe it".to_owned()))?;
+        let described = first.description.ok_or_else(|| broken("the header is missing".to_owned()))?;
         let Described { vote, meta } = unpack(self.id, &described)?;
         // Reject a stale leader early, or its parts would keep resetting the election timer.
         let present = self.present_vote().await?;

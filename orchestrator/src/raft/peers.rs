@@ -103,7 +103,7 @@ impl Peers {
 
     fn link(&self, address: &str, what: Use) -> Result<Arc<Remote>, String> {
         if address.is_empty() {
-            return Err("it has no address that others reach".to_owned());
+            return Err("the server has no advertised address".to_owned());
         }
         let mut inner = held(&self.0);
         let Some(me) = inner.me.clone() else { return Err("this server has no certificate yet".to_owned()) };

@@ -52,7 +52,7 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
         let answer_within = Duration::from_millis(timing.heartbeat_ms);
         let yes = ask_all(&transport, &standing, PreVote { last: log.last() }, answer_within).await;
         if has_majority(&standing.quorums, own, &yes) {
-            tracing::info!(silent_ms = heard.silence().as_millis(), "no leader is heard: standing for election");
+            tracing::info!(silent_ms = heard.silence().as_millis(), "no leader: starting an election");
             if raft.trigger().elect().await.is_err() {
                 return;
             }

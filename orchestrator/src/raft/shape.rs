@@ -12,7 +12,7 @@ pub(super) fn problem(bytes: &[u8]) -> Option<&'static str> {
         let Some(step) = rest.step() else { return Some("it ends in the middle of a value") };
         open = open - 1 + step;
         if open > rest.0.len() as u64 {
-            return Some("it promises more values than there are bytes");
+            return Some("it declares more values than there are bytes");
         }
     }
     None

@@ -104,7 +104,7 @@ impl Snapshots {
         let frame = sent.read_all()?;
         let record = record::open_snapshot(&frame).map_err(io::Error::other)?;
         if record.meta() != *meta {
-            let text = format!("the snapshot sent is {}, announced was {meta}", record.meta());
+            let text = format!("received snapshot {}, but its header announced {meta}", record.meta());
             return Err(io::Error::other(text));
         }
         self.store(&record, &frame)?;
@@ -147,7 +147,7 @@ impl Snapshots {
         let Some(meta) = held(&self.kept).newest.clone() else { return Ok(None) };
         let path = self.path(&meta);
         if let Err(error) = SnapshotFile::open(&path).and_then(|file| file.check()) {
-            tracing::error!(path = %path.display(), %error, "snapshot is damaged, State is written anew in its place");
+            tracing::error!(path = %path.display(), %error, "snapshot is damaged; writing a new one");
             self.replace(&meta, now)?;
         }
         self.newest()

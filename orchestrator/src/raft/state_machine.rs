@@ -172,7 +172,7 @@ async fn blocking<T: Send + 'static>(
     fault.check()?;
     match tokio::task::spawn_blocking(work).await {
         Ok(Ok(done)) => Ok(done),
-        Ok(Err(e)) => Err(fault.report(format!("cannot keep a snapshot: {e}"))),
-        Err(panic) => Err(fault.report(format!("cannot keep a snapshot: {panic}"))),
+        Ok(Err(e)) => Err(fault.report(format!("cannot store a snapshot: {e}"))),
+        Err(panic) => Err(fault.report(format!("cannot store a snapshot: {panic}"))),
     }
 }

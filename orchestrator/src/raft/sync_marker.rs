@@ -45,7 +45,7 @@ impl SyncMarker {
         io::Read::read_to_end(&mut io::Read::take(&file, BYTES as u64 + 1), &mut bytes)?;
         let found = decode(&bytes);
         if found.is_none() && !bytes.is_empty() {
-            tracing::warn!(path = %path.display(), "the mark of the log is damaged: made anew");
+            tracing::warn!(path = %path.display(), "the log's sync marker is damaged; recreating it");
         }
         let mark = SyncMarker { file, reached: Mutex::new(found.unwrap_or_default()) };
         Ok((mark, found))

@@ -100,7 +100,7 @@ pub enum ForwardError {
 /// Why a message cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    #[error("this is server {found}, the message is for {wanted}: an address has passed on to another server")]
+    #[error("this is server {found}, the message is for {wanted}: the address now belongs to another server")]
     Astray { found: ServerId, wanted: ServerId },
     #[error("the message has format {0}, this server knows {FORMAT}; upgrade it")]
     Newer(u32),
@@ -134,7 +134,7 @@ mod tests {
         let mut message = pack(ServerId(7), &question).unwrap();
         assert_eq!(unpack::<PreVote>(ServerId(7), &message).unwrap(), question);
         let astray = unpack::<PreVote>(ServerId(8), &message).unwrap_err();
-        assert!(astray.to_string().contains("passed on to another server"), "{astray}");
+        assert!(astray.to_string().contains("belongs to another server"), "{astray}");
         assert!(matches!(unpack::<VoteRequest<u64>>(ServerId(7), &message), Err(WireError::Unreadable(_))));
         message.format = 2;
         assert!(matches!(unpack::<PreVote>(ServerId(7), &message), Err(WireError::Newer(2))));

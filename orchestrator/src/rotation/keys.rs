@@ -37,7 +37,7 @@ impl Keys {
         for id in rules::needed(state) {
             if !self.sealer.holds(id) {
                 self.take_in(state, id).await?;
-                tracing::info!(key = id, "a sealing key was taken in");
+                tracing::info!(key = id, "stored a new sealing key");
             }
         }
         self.give_up(state).await
@@ -68,8 +68,8 @@ impl Keys {
             }
         }
         Err(match problems.is_empty() {
-            true => format!("key {id} is not here, and no other server is known that could give it"),
-            false => format!("key {id} is not here, and is not given: {}", problems.join("; ")),
+            true => format!("key {id} is missing on this server, and no other server is known to have it"),
+            false => format!("key {id} is missing on this server and cannot be fetched: {}", problems.join("; ")),
         })
     }
 
@@ -81,7 +81,7 @@ impl Keys {
             Ok(Err(status)) => return Err(proto::peer::explain_status(&status)),
             Err(_) => return Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
         };
-        SealingKey::read(&given).filter(|key| key.id() == id).ok_or_else(|| "it gave another key".to_owned())
+        SealingKey::read(&given).filter(|key| key.id() == id).ok_or_else(|| "it sent the wrong key".to_owned())
     }
 
     /// Deletes retired keys, but only once the newest snapshot no longer needs them: a restart begins from it.
@@ -103,7 +103,7 @@ impl Keys {
         }
         let ids = gone.clone();
         self.write(move |sealer| sealer.forget(&ids)).await?;
-        tracing::info!(keys = gone.join(", "), "sealing keys that nothing needs any more were given up");
+        tracing::info!(keys = gone.join(", "), "deleted retired sealing keys");
         Ok(true)
     }
 

@@ -23,7 +23,7 @@ pub(super) async fn take(
     match step {
         RotationStep::Draw => {
             let to = sealer.draw(|id| state.sealing().is_retired(id)).map_err(|e| e.to_string())?;
-            tracing::info!(key = to, "a sealing key was drawn in the place of one that nobody has, or should have");
+            tracing::info!(key = to, "generated a new sealing key: the planned one was lost or invalidated");
             propose(raft, Command::BeginKeyRotation { to }).await
         }
         RotationStep::Use(to) => {
@@ -41,7 +41,9 @@ pub(super) async fn take(
             // Any success is progress; the next step picks up the parts that failed.
             match answers.iter().any(Result::is_ok) {
                 true => Ok(()),
-                false => answers.into_iter().find(Result::is_err).unwrap_or_else(|| Err("nothing is left".to_owned())),
+                false => {
+                    answers.into_iter().find(Result::is_err).unwrap_or_else(|| Err("nothing to reseal".to_owned()))
+                }
             }
         }
         RotationStep::Finish(to) => {

@@ -99,7 +99,7 @@ impl Ports {
                 .serve_with_incoming_shutdown(listener.into_incoming(), stop.clone().cancelled_owned());
             tokio::spawn(async move {
                 if let Err(error) = served.await {
-                    tracing::error!(%error, %address, "a door closed");
+                    tracing::error!(%error, %address, "the TCP listener failed");
                 }
             })
         };
@@ -174,7 +174,7 @@ pub(super) async fn local_api(rooms: Rooms, gate: Gate, listener: UnixListener, 
         .serve_with_incoming_shutdown(UnixListenerStream::new(listener), stop.cancelled_owned())
         .await;
     if let Err(error) = served {
-        tracing::error!(%error, "the operators' door closed");
+        tracing::error!(%error, "the operator API socket failed");
     }
 }
 
@@ -185,6 +185,6 @@ pub(super) async fn local_agents(rooms: Rooms, gate: Gate, listener: UnixListene
         .serve_with_incoming_shutdown(UnixListenerStream::new(listener), stop.cancelled_owned())
         .await;
     if let Err(error) = served {
-        tracing::error!(%error, "the agents' door closed");
+        tracing::error!(%error, "the agent API socket failed");
     }
 }

@@ -40,7 +40,7 @@ pub enum JoinError {
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
     #[error(
         "the identity in {path} cannot be used: {source}; restore it from a backup, or remove the server from the cluster, \
-         empty the directory and let it join anew"
+         empty the directory and join it again"
     )]
     StoredIdentity { path: PathBuf, source: KeptError },
     #[error(transparent)]
@@ -78,7 +78,7 @@ pub(super) async fn join(data_dir: &Path, seal_key: &Path, join: &Join) -> Resul
             Ok(enrolled) => break enrolled,
             Err(error) if error.may_pass() => {
                 if last_problem != error.to_string() {
-                    tracing::warn!(%error, "not joined yet; tried again");
+                    tracing::warn!(%error, "cannot join the cluster yet; retrying");
                     last_problem = error.to_string();
                 }
                 tokio::time::sleep(AGAIN).await;
@@ -96,7 +96,7 @@ pub(super) async fn join(data_dir: &Path, seal_key: &Path, join: &Join) -> Resul
 
 fn joined(kept: &StoredIdentity) -> Result<Joined, KeptError> {
     let Subject::Server(id) = kept.subject()? else {
-        return Err(KeptError::Damaged("it is not a server's".to_owned()));
+        return Err(KeptError::Damaged("it is not a server identity".to_owned()));
     };
     let mine = kept.credentials()?;
     let identity = PeerIdentity {

@@ -65,11 +65,11 @@ impl Servers for ServersDoor {
 
     async fn take_lead(&self, request: Request<v1::TakeLeadRequest>) -> Result<Response<v1::TakeLeadResponse>, Status> {
         if ServerId(request.get_ref().server) != self.door.id() {
-            return Err(Status::failed_precondition("another server is asked to lead"));
+            return Err(Status::failed_precondition("the leadership transfer is meant for another server"));
         }
         let call = CallContext::of(request.extensions())?;
         let Caller::Server(from) = call.caller() else {
-            return Err(Status::internal("the call came past the gate"));
+            return Err(Status::internal("the call was not authenticated; this is a bug in the server"));
         };
         self.door.take_lead(*from).await.map_err(|e| Status::unavailable(e.to_string()))?;
         Ok(Response::new(v1::TakeLeadResponse {}))

@@ -71,7 +71,7 @@ impl TryFrom<v1::NodeNetwork> for NodeNetwork {
     type Error = ConvertError;
     fn try_from(w: v1::NodeNetwork) -> Result<Self, ConvertError> {
         let prefix = u8::try_from(w.prefix).ok().filter(|prefix| *prefix <= 32);
-        let bad = || ConvertError::new(format!("{} is not a prefix length, 0 to 32 are", w.prefix)).under("prefix");
+        let bad = || ConvertError::new(format!("{} is not a prefix length (0 to 32)", w.prefix)).under("prefix");
         Ok(NodeNetwork {
             subnet: parsed("subnet", &w.subnet)?,
             prefix: prefix.ok_or_else(bad)?,

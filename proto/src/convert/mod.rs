@@ -175,13 +175,14 @@ fn parsed_list<T: FromStr<Err: Display>>(field: &str, wire: &[String]) -> Result
 
 fn port(field: &str, number: u32) -> Result<u16, ConvertError> {
     match port_or_zero(field, number)? {
-        0 => Err(ConvertError::new("0 is not a port, 1 to 65535 are").under(field)),
+        0 => Err(ConvertError::new("0 is not a valid port (1 to 65535)").under(field)),
         port => Ok(port),
     }
 }
 
 fn port_or_zero(field: &str, number: u32) -> Result<u16, ConvertError> {
-    u16::try_from(number).map_err(|_| ConvertError::new(format!("{number} is not a port, 1 to 65535 are")).under(field))
+    u16::try_from(number)
+        .map_err(|_| ConvertError::new(format!("{number} is not a valid port (1 to 65535)")).under(field))
 }
 
 // === ids ===

@@ -331,7 +331,7 @@ fn in_words(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(
             C::UnknownIssuer | C::BadSignature | C::NotValidForName | C::NotValidForNameContext { .. },
-        ) => "the server there belongs to another cluster, or somebody stands between: check the address; if it is right, do not go on".to_owned(),
+        ) => "the server there belongs to another cluster, or the connection is being intercepted: check the address; if it is right, do not go on".to_owned(),
         rustls::Error::InvalidCertificate(C::Expired | C::ExpiredContext { .. }) => {
             "the server's certificate has expired: compare the clocks of both hosts".to_owned()
         }
@@ -343,8 +343,8 @@ fn in_words(error: &rustls::Error) -> String {
         }
         rustls::Error::AlertReceived(
             AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::DecryptError,
-        ) => "the server says that this side's certificate is of another cluster: check the address, or join with a token of that cluster".to_owned(),
-        rustls::Error::InvalidMessage(_) => "what answers there does not speak TLS: check the port".to_owned(),
+        ) => "the server says that this side's certificate belongs to another cluster: check the address, or join with a token of that cluster".to_owned(),
+        rustls::Error::InvalidMessage(_) => "the service at that address does not speak TLS: check the port".to_owned(),
         other => other.to_string(),
     }
 }

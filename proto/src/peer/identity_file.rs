@@ -63,7 +63,7 @@ pub struct Issued {
 /// Why an identity file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum KeptError {
-    #[error("it is of version {0}, this program reads up to {VERSION}; upgrade it")]
+    #[error("it has format version {0}, but this program reads only up to {VERSION}; upgrade the program")]
     Newer(u32),
     #[error("it does not hold an identity: {0}")]
     Damaged(String),
