@@ -1,6 +1,6 @@
-//! The whole command line, readable from top to bottom. Only what works is listed.
+//! The command line definition. The arguments of each command are in `args/`.
 //!
-//! Never does anything: `lib.rs` hands each command to its file in `command/`. The arguments stand in `args/`, by group.
+//! Only parses: `lib.rs` dispatches each command to its module in `command/`.
 
 mod access;
 mod dev;
@@ -29,16 +29,14 @@ pub use service::*;
 #[command(name = "ctl", version, max_term_width = 100, after_help = TOP_HELP, arg_required_else_help = true)]
 #[command(subcommand_help_heading = "Commands")]
 pub struct Args {
-    /// Which cluster.
     #[command(flatten)]
     pub target: Target,
-    /// What to do.
     #[command(subcommand)]
     pub command: Command,
 }
 
 impl Args {
-    /// What these words say, `ctl` itself first.
+    /// Parses an argv, including the program name.
     pub fn of_words<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Args, clap::Error> {
         Args::try_parse_from(words)
     }
@@ -60,7 +58,6 @@ pub struct Target {
     pub context: Option<String>,
 }
 
-/// The verbs.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a one-node cluster on this machine
@@ -136,7 +133,7 @@ pub enum Command {
     Build(Rest),
 }
 
-/// Whatever stands behind a word of another program.
+/// Swallows the arguments of a Docker-style command that ctl only answers with a hint.
 #[derive(Debug, ClapArgs)]
 pub struct Rest {
     /// Ignored.
@@ -144,7 +141,7 @@ pub struct Rest {
     pub rest: Vec<String>,
 }
 
-/// Shells that can be taught.
+/// Shells with completion support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Shell {
     /// bash, 4.4 or later.
@@ -155,7 +152,6 @@ pub enum Shell {
     Fish,
 }
 
-/// `ctl completion`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = COMPLETION_HELP)]
 pub struct CompletionArgs {
@@ -164,13 +160,11 @@ pub struct CompletionArgs {
     pub shell: Shell,
 }
 
-/// `ctl version`.
 #[derive(Debug, ClapArgs)]
 pub struct VersionArgs {
     /// Do not ask the server
     #[arg(long)]
     pub client: bool,
-    /// How.
     #[command(flatten)]
     pub output: Output,
 }

@@ -1,7 +1,7 @@
-//! The operators' door seen from outside: one connection over a unix socket or TLS, deadlines, request ids, typed failures.
+//! The gRPC client for the operator API, over a unix socket or TLS, with deadlines, retries and typed errors.
 //!
-//! Guarantees: every unary call ends by its deadline; a change is resent under its own request id while the server is
-//! unavailable, so it happens at most once. Never prints. Called by every command.
+//! Guarantees: every unary call ends by its deadline. While the server is unavailable a write is retried with the same
+//! request id, so it is applied at most once. Never prints. Called by every command.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -32,9 +32,9 @@ pub use error::CallError;
 use transport::Transport;
 pub use transport::{ClusterAddress, Incoming};
 
-/// How long a question may take.
+/// Timeout of a read-only call.
 pub const READ_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a change may take, resends included.
+/// Timeout of a write, including retries.
 pub const CHANGE_DEADLINE: Duration = Duration::from_secs(30);
 /// Trailer that carries a `v1::Refusal`.
 const REFUSAL_TRAILER: &str = "wherry-refusal-bin";
@@ -46,23 +46,20 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 pub struct Client {
     transport: Transport,
     place: ClusterAddress,
-    /// Keeps the certificate young as long as a clone of this client is there.
+    /// The certificate renewal task, aborted when the last clone of this client is dropped.
     _keeper: Option<Arc<AbortOnDropHandle<()>>>,
-    /// Drawn when ctl starts: half of every request id.
+    /// This run's random client id. With `sequence` it forms each request id.
     session: u64,
     sequence: Arc<AtomicU64>,
-    /// How long a question may take.
     pub read_deadline: Duration,
-    /// How long a change may take.
     pub change_deadline: Duration,
 }
 
 // === impl Client ===
 
 impl Client {
-    /// Connects, or says why not.
     pub async fn connect(socket: &Path) -> Result<Client, CallError> {
-        // A first knock tells "not there" from "not yours" better than a status does.
+        // Probe the socket first: its error distinguishes "missing" from "permission denied"; a gRPC status does not.
         if let Err(e) = UnixStream::connect(socket).await {
             return Err(match e.kind() {
                 std::io::ErrorKind::PermissionDenied => CallError::Forbidden { socket: socket.to_owned() },
@@ -78,7 +75,7 @@ impl Client {
         Ok(Client::on(Transport::Local(channel), ClusterAddress::Socket(socket.to_owned())))
     }
 
-    /// The server of this host, once it has a node that is ready; else why not yet. Asks briefly: it is asked again.
+    /// Connects to a local server if it has a ready node, or says why not. Uses a short timeout, as callers poll.
     pub async fn of_ready_node(socket: &Path) -> Result<Client, String> {
         let mut client = Client::connect(socket).await.map_err(|e| e.to_string())?;
         let patient = std::mem::replace(&mut client.read_deadline, Duration::from_secs(2));
@@ -91,11 +88,10 @@ impl Client {
         Err(reason.map_or("its node has not joined yet".to_owned(), |r| format!("its node is not ready: {r}")))
     }
 
-    /// Connects to the first of a context's servers that answers, or says why none does. Keeps the context up to date as
-    /// long as the client is there.
+    /// Connects to the first reachable server of a context, and keeps its certificate renewed while the client lives.
     pub async fn remote(name: &str, remote: &Arc<Remote>, contexts: Contexts) -> Result<Client, CallError> {
         let place = ClusterAddress::Context { name: name.to_owned(), servers: remote.shown() };
-        // A first knock says at once what a call would only say at its deadline.
+        // Connect eagerly to fail fast; a call would retry until its deadline.
         if let Err(e) = remote.connect().await {
             return Err(CallError::Unreachable { place, cause: proto::peer::explain(&e) });
         }
@@ -122,7 +118,7 @@ impl Client {
         ControlClient::new(self.transport.channel()).max_decoding_message_size(limit).max_encoding_message_size(limit)
     }
 
-    /// The socket it talks to, if it is one.
+    /// The server's unix socket; `None` for a remote cluster.
     pub fn socket(&self) -> Option<&Path> {
         match &self.place {
             ClusterAddress::Socket(path) => Some(path),
@@ -152,14 +148,14 @@ impl Client {
         self.read("listing who is known", request, async |mut c, r| c.get_identities(r).await).await
     }
 
-    /// Forgets an agent or operator.
+    /// Revokes the identity of an agent or operator.
     pub async fn revoke_identity(&self, kind: &str, name: &str) -> Result<v1::ChangeResponse, CallError> {
         let request =
             v1::RevokeIdentityRequest { request: self.next_id(), kind: kind.to_owned(), name: name.to_owned() };
         self.change("revoking", request, async |mut c, r| c.revoke_identity(r).await).await
     }
 
-    /// Lets a server vote.
+    /// Promotes a server to Raft voter.
     pub async fn promote_server(&self, server: &str) -> Result<v1::ChangeResponse, CallError> {
         let request = v1::PromoteServerRequest { request: self.next_id(), server: server.to_owned() };
         self.change("promoting the server", request, async |mut c, r| c.promote_server(r).await).await
@@ -170,19 +166,19 @@ impl Client {
         self.change("removing the server", request, async |mut c, r| c.remove_server(r).await).await
     }
 
-    /// Begins a rotation of the sealing key, unless one is under way, and tells how far it is.
+    /// Starts rotating the key that encrypts secrets, unless a rotation is running. Returns the progress.
     pub async fn begin_key_rotation(&self) -> Result<v1::RotateSealingKeyResponse, CallError> {
         let request = v1::RotateSealingKeyRequest { request: self.next_id(), number: 0 };
         self.change("rotating the sealing key", request, async |mut c, r| c.rotate_sealing_key(r).await).await
     }
 
-    /// How far a rotation of the sealing key is; begins none.
+    /// The progress of key rotation `number`. Does not start one.
     pub async fn key_rotation(&self, number: u64) -> Result<v1::RotateSealingKeyResponse, CallError> {
         let request = v1::RotateSealingKeyRequest { request: None, number };
         self.read("following the rotation", request, async |mut c, r| c.rotate_sealing_key(r).await).await
     }
 
-    /// Labels a node. `expected`: it is refused unless that revision was the last that changed an operator's label of it.
+    /// Sets and removes node labels. With `expected`, fails unless the labels last changed at that revision.
     pub async fn label_node(
         &self,
         node: &str,
@@ -205,7 +201,7 @@ impl Client {
         self.read("asking for the version", v1::GetVersionRequest {}, async |mut c, r| c.get_version(r).await).await
     }
 
-    /// Everything, or one project's part (`""`: all), with at most so many events.
+    /// The cluster state for one project (`""` for all), with at most `events` events.
     pub async fn snapshot(&self, project: &str, events: u32) -> Result<v1::Snapshot, CallError> {
         let request = v1::GetSnapshotRequest { project: project.to_owned(), events };
         let call = async |mut c: ControlClient<Channel>, r| c.get_snapshot(r).await;
@@ -214,12 +210,12 @@ impl Client {
         Ok(snapshot)
     }
 
-    /// Remembers where the servers are, for the next time.
+    /// Saves the server addresses in `snapshot` for later connections.
     pub fn learn(&self, snapshot: &v1::Snapshot) {
         self.transport.learn(&snapshot.servers);
     }
 
-    /// The same as the server that is asked knows it, be it old.
+    /// Reads the contacted server's local state, which may be stale. Works without a leader.
     pub async fn stale_snapshot(&self) -> Result<v1::Snapshot, CallError> {
         let request = v1::GetSnapshotRequest::default();
         self.read("reading what a server knows", request, async |mut c, mut r| {
@@ -229,19 +225,19 @@ impl Client {
         .await
     }
 
-    /// Snapshots as they change.
+    /// Streams a new snapshot on every change.
     pub async fn watch(&self, project: &str, events: u32) -> Result<Incoming<v1::Snapshot>, CallError> {
         let request = v1::GetSnapshotRequest { project: project.to_owned(), events };
         self.stream("watching the cluster's state", request, true, async |mut c, r| c.watch_snapshot(r).await).await
     }
 
-    /// What happened, and as it happens.
+    /// Streams past events and, unless `request.once`, new ones.
     pub async fn events(&self, request: v1::WatchEventsRequest) -> Result<Incoming<v1::EventBatch>, CallError> {
         let is_endless = !request.once;
         self.stream("watching events", request, is_endless, async |mut c, r| c.watch_events(r).await).await
     }
 
-    /// The state in words.
+    /// Asks the server to explain an object's state.
     pub async fn why(&self, request: v1::WhyRequest) -> Result<v1::WhyResponse, CallError> {
         self.read("asking why", request, async |mut c, r| c.why(r).await).await
     }
@@ -258,8 +254,8 @@ impl Client {
         Ok(response.digest)
     }
 
-    /// Creates or changes a project. `prune`: services that the spec does not name are removed. `expected_release`: it is
-    /// refused unless that is the present one (0: there is none).
+    /// Creates or updates a project. `prune` removes services that the spec lacks. With `expected_release`, fails
+    /// unless that is the current release (0 for a new project).
     pub async fn apply(
         &self,
         project: v1::ProjectSpec,
@@ -271,7 +267,7 @@ impl Client {
         self.change("applying the project", request, async |mut c, r| c.apply_project(r).await).await
     }
 
-    /// What an apply would do now; nothing changes.
+    /// A dry run of `apply`.
     pub async fn plan(&self, project: v1::ProjectSpec, prune: bool) -> Result<v1::PlanProjectResponse, CallError> {
         let project = Some(project);
         let request = v1::ApplyProjectRequest { request: None, project, expected_release: None, prune };
@@ -300,7 +296,7 @@ impl Client {
         self.change("scaling the service", request, async |mut c, r| c.scale_service(r).await).await
     }
 
-    /// Pauses, resumes or undoes a service's rollout. `to`: with undoing, which release's spec it gets.
+    /// Pauses, resumes or undoes a service's rollout. `to`: the release to go back to, for undo.
     pub async fn steer(
         &self,
         service: v1::ServiceKey,
@@ -403,12 +399,12 @@ impl Client {
         }
     }
 
-    /// What it means that a stream without an end ended.
+    /// The error for a watch stream that ended unexpectedly.
     pub fn stream_ended(&self) -> CallError {
         CallError::Unreachable { place: self.place.clone(), cause: "the stream ended".to_owned() }
     }
 
-    /// What a status in the middle of a stream means.
+    /// Converts a gRPC error received in the middle of a stream.
     pub fn judge_stream(&self, what: &'static str, status: &Status) -> CallError {
         self.judge(what, self.read_deadline, false, status)
     }
@@ -433,13 +429,13 @@ impl Client {
     }
 }
 
-/// The refusal a status carries, empty when it carries none that can be read.
+/// Decodes the field errors in the status's trailer; empty if it is missing or invalid.
 fn refusal_of(status: &Status) -> v1::Refusal {
     let bytes = status.metadata().get_bin(REFUSAL_TRAILER).and_then(|value| value.to_bytes().ok());
     bytes.and_then(|bytes| v1::Refusal::decode(bytes).ok()).unwrap_or_default()
 }
 
-/// This run's client id; without the kernel's randomness the process id keeps two runs of one second apart.
+/// Generates this run's client id from the time and a random number, falling back to the pid.
 fn draw() -> u64 {
     let random = getrandom::u32().unwrap_or_else(|_| std::process::id());
     RequestId::client(crate::time::now_ms(), random)

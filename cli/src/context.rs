@@ -1,6 +1,6 @@
-//! Contexts: clusters on other hosts that this user has joined, each a file with key and certificate (0600).
+//! Contexts: the remote clusters that this user has joined, each a file (0600) with key and certificate.
 //!
-//! Renews a certificate that is past half of its life whenever it is used, and as long as it is. Never prints. Called by
+//! A certificate past half its lifetime is renewed on use, also during long commands. Never prints. Called by
 //! `session`, `client` and `command/context`.
 
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -20,10 +20,10 @@ use crate::time::now_ms;
 
 /// The file that names the context in use.
 const CURRENT: &str = "current-context";
-/// Pause before a certificate that was not renewed is tried again: a part of its life, and at least so long.
+/// A failed renewal is retried after the certificate's lifetime divided by this, but at least `AGAIN_MIN_MS`.
 const AGAIN_PART: u64 = 20;
 const AGAIN_MIN_MS: u64 = 500;
-/// Longest sleep of who keeps a certificate young: clocks may be set meanwhile.
+/// The renewal task wakes at least this often, because the wall clock may be adjusted.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Clone)]
@@ -34,7 +34,6 @@ pub struct Contexts {
 // === impl Contexts ===
 
 impl Contexts {
-    /// In this user's configuration.
     pub fn of(places: &Places) -> Contexts {
         Contexts { dir: places.config.clone() }
     }
@@ -43,7 +42,7 @@ impl Contexts {
         self.dir.join("contexts").join(format!("{name}.json"))
     }
 
-    /// Names in order.
+    /// The names of all contexts, sorted.
     pub fn names(&self) -> Vec<String> {
         let entries = fs::read_dir(self.dir.join("contexts")).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".json")?.to_owned()));
@@ -52,7 +51,7 @@ impl Contexts {
         names
     }
 
-    /// The one in use, if there is one.
+    /// The name of the default context, if any.
     pub fn current(&self) -> Result<Option<String>, Failure> {
         match fs::read_to_string(self.dir.join(CURRENT)) {
             Ok(text) => Ok(Some(text.trim().to_owned()).filter(|name| !name.is_empty())),
@@ -61,13 +60,13 @@ impl Contexts {
         }
     }
 
-    /// Uses this one from now on when none is named.
+    /// Makes `name` the default context.
     pub fn choose(&self, name: &str) -> Result<(), Failure> {
         self.kept(name)?;
         self.write(&self.dir.join(CURRENT), format!("{name}\n").as_bytes())
     }
 
-    /// What is kept of one.
+    /// Loads a context's stored identity.
     pub fn kept(&self, name: &str) -> Result<StoredIdentity, Failure> {
         check(name)?;
         let path = self.file(name);
@@ -78,7 +77,7 @@ impl Contexts {
         }
     }
 
-    /// Joins the token's cluster. A context of that name keeps its key, so that its operator stays who it was.
+    /// Joins the token's cluster. An existing context reuses its key, and so remains the same operator.
     pub async fn join(&self, name: &str, servers: Vec<String>, token: &JoinToken) -> Result<StoredIdentity, Failure> {
         check(name)?;
         let earlier = if self.file(name).exists() { Some(self.kept(name)?) } else { None };
@@ -96,12 +95,12 @@ impl Contexts {
             Failure::new(exit, format!("cannot join: {error}"))
         })?;
         self.write(&self.file(name), &kept.write())?;
-        // Its key is in the context now.
+        // The pending key is now stored in the context file.
         let _ = fs::remove_file(&pending);
         Ok(kept)
     }
 
-    /// The key of an attempt whose answer was lost, or a new one: kept before it is shown.
+    /// Reuses the key of an unfinished join, whose response may have been lost, or generates and saves a new one.
     fn pending_key(&self, path: &Path) -> Result<PrivateKey, Failure> {
         if let Some(key) = fs::read(path).ok().and_then(|bytes| PrivateKey::from_pkcs8(&bytes).ok()) {
             return Ok(key);
@@ -125,7 +124,7 @@ impl Contexts {
         Ok(())
     }
 
-    /// The servers of a context, seen as its operator; with a new certificate when the present one is past its half.
+    /// The TLS transport for a context. Renews the certificate first if it is past half its lifetime.
     pub async fn open(&self, name: &str) -> Result<Arc<Remote>, Failure> {
         let kept = self.kept(name)?;
         let now = now_ms();
@@ -135,12 +134,12 @@ impl Contexts {
                 .hint(format!("then `ctl context add {name} --server {} --token-file FILE`", kept.servers.join(","))));
         }
         let remote = kept.remote().map_err(|e| unusable(name, &e))?;
-        // What fails here fails again below, with words about what was asked; until then the old one holds.
+        // The old certificate is still valid, and the command's own call will report any connection error.
         let _ = self.renew_if_due(name, &kept, &remote).await;
         Ok(remote)
     }
 
-    /// A new certificate if the present one is past its half: kept, and shown from now on.
+    /// Renews the certificate if it is past half its lifetime, then uses and saves the new one.
     async fn renew_if_due(&self, name: &str, kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<(), Failure> {
         if now_ms() < kept.half_unix_ms() {
             return Ok(());
@@ -150,7 +149,7 @@ impl Contexts {
         self.write(&self.file(name), &renewed.write())
     }
 
-    /// Remembers where the cluster says that its servers are: those that were named may all be gone one day.
+    /// Saves the current server addresses, since the original ones may all be replaced over time.
     pub fn learn(&self, name: &str, remote: &Remote, mut servers: Vec<String>) {
         servers.retain(|address| is_address(address));
         servers.truncate(SERVERS_KNOWN_MAX);
@@ -159,13 +158,12 @@ impl Contexts {
         }
         if let Ok(mut kept) = self.kept(name) {
             kept.learned = servers;
-            // What cannot be kept is known until this ctl ends.
+            // If saving fails, the addresses still apply to this run.
             let _ = self.write(&self.file(name), &kept.write());
         }
     }
 
-    /// Keeps the certificate that is shown young, for commands that run long: renews at half of its life what is in the
-    /// file by then. Ends when the context is gone or somebody else's.
+    /// Keeps the certificate renewed during a long command. Ends if the context is removed or changes identity.
     pub async fn keep(self, name: String, remote: Arc<Remote>) {
         let Ok(mut shown) = self.kept(&name) else { return };
         let mut due = shown.half_unix_ms();
@@ -179,7 +177,7 @@ impl Contexts {
             if !kept.is_same_identity(&shown) {
                 return;
             }
-            // Another ctl may have renewed it.
+            // Another ctl process may have renewed the certificate.
             if kept.until_unix_ms > shown.until_unix_ms
                 && let Ok(credentials) = kept.credentials()
             {
@@ -194,7 +192,7 @@ impl Contexts {
 
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), Failure> {
         let parent = path.parent().unwrap_or(&self.dir);
-        // Several ctl may write the same one: each beside it, the last one stays.
+        // A unique temporary file, because several ctl processes may write at once. The last rename wins.
         let beside =
             path.with_extension(format!("{:08x}.new", getrandom::u32().unwrap_or_else(|_| std::process::id())));
         let written = DirBuilder::new().recursive(true).mode(0o700).create(parent).and_then(|()| {
@@ -210,7 +208,7 @@ impl Contexts {
     }
 }
 
-/// A context's name is a file's.
+/// Validates a context name, which is used as a file name.
 fn check(name: &str) -> Result<(), Failure> {
     let wrong = |e: proto::id::IdError| {
         let message = e.to_string().replace("project ", "");

@@ -1,6 +1,6 @@
-//! How ctl ends: the exit codes, and the one form in which anything that went wrong reaches the user.
+//! ctl's exit codes and its user-facing error type.
 //!
-//! Never prints: `report` in `lib.rs` does. Every command returns `Result<Exit, Failure>`.
+//! Every command returns `Result<Exit, Failure>`; `report` in `lib.rs` prints the failure.
 
 use std::fmt;
 use std::io;
@@ -9,9 +9,9 @@ use std::io;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
-    /// What was asked is done (and, where ctl waits, running and healthy).
+    /// Success. For commands that wait, the services are also running and healthy.
     Done = 0,
-    /// The cluster or ctl refused, or what was asked failed.
+    /// The request was rejected by ctl or the cluster, or it failed.
     Refused = 1,
     /// The command line is wrong.
     Usage = 2,
@@ -21,12 +21,11 @@ pub enum Exit {
     TimedOut = 4,
     /// An update failed and the earlier version runs again.
     RolledBack = 5,
-    /// Ctrl-C while ctl waited: the cluster goes on with what was asked.
+    /// Ctrl-C while waiting. The cluster still carries out the change.
     Interrupted = 130,
 }
 
 impl Exit {
-    /// The number the shell sees.
     pub fn code(self) -> u8 {
         self as u8
     }
@@ -38,13 +37,13 @@ impl From<Exit> for std::process::ExitCode {
     }
 }
 
-/// Why a command did not do what was asked: the thing and the cause, more lines, and the remedy.
+/// A command's error: exit code, message, details and hints.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Failure {
     pub exit: Exit,
-    /// One line: the thing and what is wrong with it. Empty: say nothing (a closed pipe).
+    /// A one-line summary. If empty, nothing is printed (used for a closed pipe).
     pub message: String,
-    /// Problems at their places, `file:line:col: what`, said first and as they are, so that editors find them.
+    /// `file:line:col: message` lines, printed first and without a prefix so that editors can parse them.
     pub places: Vec<String>,
     /// More lines, such as the last log lines.
     pub detail: Vec<String>,
@@ -59,36 +58,33 @@ impl fmt::Display for Failure {
 }
 
 impl Failure {
-    /// A failure with this exit code.
     pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
         Failure { exit, message: message.into(), places: Vec::new(), detail: Vec::new(), hints: Vec::new() }
     }
 
-    /// Refused or failed.
     pub fn refused(message: impl Into<String>) -> Failure {
         Failure::new(Exit::Refused, message)
     }
 
-    /// Wrong on the command line.
     pub fn usage(message: impl Into<String>) -> Failure {
         Failure::new(Exit::Usage, message)
     }
 
-    /// The same with a remedy more.
+    /// Adds a hint on what to do.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Failure {
         self.hints.push(hint.into());
         self
     }
 
-    /// The same with problems at their places.
+    /// Adds `file:line:col: message` lines.
     #[must_use]
     pub fn at(mut self, places: impl IntoIterator<Item = String>) -> Failure {
         self.places.extend(places);
         self
     }
 
-    /// The same with more lines.
+    /// Adds detail lines.
     #[must_use]
     pub fn lines(mut self, lines: impl IntoIterator<Item = String>) -> Failure {
         self.detail.extend(lines);
@@ -96,7 +92,7 @@ impl Failure {
     }
 }
 
-/// Output that nobody reads any more (`ctl ps | head -1`) ends ctl quietly; any other trouble with it is said.
+/// A broken pipe (`ctl ps | head -1`) exits quietly; other output errors are reported.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {

@@ -1,7 +1,8 @@
-//! ctl: what a person or a script types to run a Compose file on a cluster.
+//! ctl, the command line client that runs Compose files on a cluster.
 //!
-//! `args` is the whole command line, `command/` has one file per verb, `manifest/` turns Compose into a spec, `client` is
-//! the operators' door, `output/` what is seen, `complete/` what Tab offers, `dev/` the one-node cluster: the only room that reaches server and agent.
+//! `args` defines the command line, `command/` has one file per command, `manifest/` turns Compose into a spec,
+//! `client` calls the API, `output/` formats, and `complete/` does tab completion. Only `dev/`, the one-node cluster,
+//! imports the server and the agent.
 
 pub mod args;
 #[cfg(test)]
@@ -39,7 +40,7 @@ use output::Terminal;
 use output::style::{BAD, BOLD, paint};
 use session::Session;
 
-/// Runs a command line, `ctl` itself first, and returns what the shell is to see.
+/// Runs ctl with the given argv and returns its exit code.
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.collect();
     if let Some(shell) = std::env::var_os(complete::SHELL_VARIABLE).filter(|shell| !shell.is_empty()) {
@@ -69,12 +70,12 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
             failure.exit
         }
     };
-    // A thread may still be waiting for standard input: nobody waits for it.
+    // Do not wait for a thread that may still be blocked on standard input.
     runtime.shutdown_background();
     exit.into()
 }
 
-/// One command to its end; a failure is said.
+/// Runs a command and prints its failure, if any.
 pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
     let ended = run(session, command).await;
     ended.unwrap_or_else(|failure| {
@@ -83,7 +84,6 @@ pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
     })
 }
 
-/// One command to its end.
 pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failure> {
     match command {
         Command::Dev(args) => Box::pin(command::dev::run(session, args)).await,
@@ -148,19 +148,19 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
     }
 }
 
-/// Answers a shell in which Tab was pressed. What goes wrong then is not told: it would stand in the middle of a line.
+/// Handles a tab completion request. Prints no errors, which would garble the line being edited.
 fn complete(shell: &str, words: &[OsString]) -> ExitCode {
     let dir = std::env::current_dir().ok();
     let written = complete::answer(shell, words, dir.as_deref()).and_then(|told| io::stdout().write_all(&told));
     if written.is_ok() { Exit::Done.into() } else { Exit::Refused.into() }
 }
 
-/// The word of another program, with ours.
+/// The error for a Docker-style command that ctl lacks, with the equivalents to use.
 fn elsewhere(word: &str, ours: &[&str]) -> Failure {
     Failure::usage(format!("there is no `ctl {word}`")).hint(format!("use `{}`", ours.join("` or `")))
 }
 
-/// Clap's own words: help and version on stdout, problems on stderr.
+/// Prints clap's output: help and version to stdout, errors to stderr.
 fn usage(error: &clap::Error) -> ExitCode {
     let printed = error.print();
     match (error.use_stderr(), printed) {
@@ -169,7 +169,7 @@ fn usage(error: &clap::Error) -> ExitCode {
     }
 }
 
-/// Says a failure on stderr: the thing and the cause, its details, what to do.
+/// Prints a failure to stderr, with its details and hints.
 pub fn report(terminal: &mut Terminal, failure: &Failure) {
     if failure.message.is_empty() {
         return;

@@ -1,6 +1,6 @@
-//! From the command line to a loaded manifest: which files, with which variables.
+//! Loads the manifest that the command line selects, with its variables.
 //!
-//! Never sends or prints anything. Called by every command that takes a Compose file, and for the name of the project in the working directory.
+//! Never sends or prints. Also finds the working directory's project, the default for name lookups.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -14,13 +14,13 @@ use crate::manifest::{self, Disk, Input, LoadOptions, Loaded};
 use crate::name::{Scope, plural};
 use crate::session::Session;
 
-/// Loads the named manifest (`-`: standard input; none: that of the directory). Problems become the failure, all of them.
+/// Loads the manifest from `-f` (`-` for stdin) or the working directory. The failure lists all errors.
 pub fn load(session: &Session, args: &ManifestArgs) -> Result<Loaded, Failure> {
     let options = options(session, args)?;
     manifest::load(&options, &Disk).map_err(|problems| refuse(&problems))
 }
 
-/// What is to be loaded.
+/// Builds the `LoadOptions` from the command line, reading stdin for `-f -`.
 pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Failure> {
     let env = environment(session, args);
     let files = if args.file.is_empty() { manifest::chosen(&session.dir, &env, &Disk) } else { args.file.clone() };
@@ -41,7 +41,7 @@ pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Fa
     })
 }
 
-/// The variables of ctl, with the files of variables that the command line names.
+/// ctl's environment, with `--env-file` passed on as `COMPOSE_ENV_FILES`.
 fn environment(session: &Session, args: &ManifestArgs) -> BTreeMap<String, String> {
     let mut env = session.env.clone();
     if !args.env_file.is_empty() {
@@ -51,7 +51,7 @@ fn environment(session: &Session, args: &ManifestArgs) -> BTreeMap<String, Strin
     env
 }
 
-/// The files that are meant when none is named; empty when there are none.
+/// The default manifest files; empty if there are none.
 pub fn chosen(session: &Session) -> Vec<PathBuf> {
     manifest::chosen(&session.dir, &session.env, &Disk)
 }
@@ -67,14 +67,14 @@ fn stdin() -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-/// The failure of a manifest with problems, all of them told.
+/// A failure that lists all of a manifest's errors.
 pub fn refuse(problems: &[manifest::Problem]) -> Failure {
     let count = problems.len();
     let message = format!("the manifest has {count} problem{}; nothing was sent", plural(count as u64));
     Failure::refused(message).at(problems.iter().map(ToString::to_string))
 }
 
-/// The project of a manifest, also of one that would be refused.
+/// The manifest's project name, even if the manifest is invalid.
 pub fn project_of(session: &Session, args: &ManifestArgs) -> Result<String, Failure> {
     let options = options(session, args)?;
     match manifest::name(&options, &Disk) {
@@ -89,7 +89,7 @@ fn project_here(session: &Session) -> Option<String> {
     manifest::name(&options, &Disk).map(|name| name.to_string())
 }
 
-/// Where names without a project are looked for: in the one that was named, else in that of this directory.
+/// The default project for name lookups: `-p`, or else the working directory's.
 pub fn scope(session: &Session, args: &InProject) -> Scope {
     let here = if args.project.is_some() { None } else { project_here(session) };
     Scope { asked: args.project.clone(), here }

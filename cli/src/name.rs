@@ -1,6 +1,6 @@
-//! Which thing a name on the command line means: `[PROJECT/]SERVICE[.SLOT]` against what the cluster has.
+//! Resolves a `[PROJECT/]SERVICE[.SLOT]` argument against a cluster snapshot.
 //!
-//! Pure. Never guesses between two: it names the candidates instead.
+//! Pure. An ambiguous name is an error that lists the candidates.
 
 pub mod kind;
 pub mod thing;
@@ -10,11 +10,10 @@ use proto::v1;
 
 use crate::exit::{Exit, Failure};
 
-/// A service or one of its slots, in full.
+/// A fully qualified service, optionally with a replica slot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResolvedName {
     pub key: v1::ServiceKey,
-    /// Its slot, if one was named.
     pub slot: Option<u32>,
 }
 
@@ -25,7 +24,7 @@ impl std::fmt::Display for ResolvedName {
     }
 }
 
-/// `shop/web`.
+/// Formats a service as `shop/web`.
 pub fn full(key: &v1::ServiceKey) -> String {
     format!("{}/{}", key.project, key.service)
 }
@@ -33,14 +32,14 @@ pub fn full(key: &v1::ServiceKey) -> String {
 /// Where a name without a project is looked for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scope {
-    /// From `-p`.
+    /// The project given with `-p`.
     pub asked: Option<String>,
-    /// That of the Compose file in the working directory.
+    /// The project of the Compose file in the working directory.
     pub here: Option<String>,
 }
 
 impl Scope {
-    /// The project a name without one belongs to, if that is settled.
+    /// The default project for unqualified names, if any.
     pub fn project(&self) -> Option<&str> {
         self.asked.as_deref().or(self.here.as_deref())
     }
@@ -53,7 +52,7 @@ pub fn parse(text: &str) -> Result<TypedName, Failure> {
     })
 }
 
-/// The service or slot that `text` means.
+/// Resolves `text` to a service or slot.
 pub fn find(text: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<ResolvedName, Failure> {
     let mut typed = parse(text)?;
     let keys: Vec<&v1::ServiceKey> = snapshot.services.iter().filter_map(|s| s.key.as_ref()).collect();
@@ -114,7 +113,7 @@ fn check_slot(found: &ResolvedName, snapshot: &v1::Snapshot) -> Result<(), Failu
     let of_service = |key: &Option<v1::ServiceKey>| key.as_ref() == Some(&found.key);
     let service = snapshot.services.iter().find(|s| of_service(&s.key));
     let wanted = service.map_or(0, |s| s.replicas);
-    // Which nodes have which slot of a global one, the servers know.
+    // Accept any slot of a global service: only the server knows which node has which.
     let is_global = service.is_some_and(|s| s.global);
     let exists = is_global
         || (1..=wanted).contains(&slot)
@@ -126,17 +125,16 @@ fn check_slot(found: &ResolvedName, snapshot: &v1::Snapshot) -> Result<(), Failu
     Err(Failure::refused(message).hint(format!("see `ctl ps {}`", full(&found.key))))
 }
 
-/// `s` unless there is one.
+/// The plural suffix for `count`.
 pub fn plural(count: impl TryInto<u64>) -> &'static str {
     if count.try_into().ok() == Some(1) { "" } else { "s" }
 }
 
-/// `there is no service `web``.
 pub fn not_found(kind: &str, name: &str) -> Failure {
     Failure::new(Exit::Refused, format!("there is no {kind} `{name}`"))
 }
 
-/// The failure with the name that was probably meant, else with `otherwise`.
+/// Adds a "did you mean" hint, or the hint `otherwise` if no known name is close.
 pub fn suggest<'a>(failure: Failure, typed: &str, known: impl Iterator<Item = &'a str>, otherwise: &str) -> Failure {
     match nearest(typed, known) {
         Some(near) => failure.hint(format!("did you mean `{near}`?")),
@@ -144,14 +142,14 @@ pub fn suggest<'a>(failure: Failure, typed: &str, known: impl Iterator<Item = &'
     }
 }
 
-/// The known name that is at most a third of its letters away.
+/// The closest known name within an edit distance of a third of its length.
 pub fn nearest<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let judged = known.map(|name| (distance(typed, name), name));
     let limit = |name: &str| (name.chars().count().max(typed.chars().count()) / 3).max(1);
     judged.filter(|(d, name)| *d <= limit(name)).min().map(|(_, name)| name)
 }
 
-/// Letters to add, drop, change or swap with their neighbour to get from one to the other.
+/// Edit distance: insertions, deletions, substitutions and adjacent swaps.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];

@@ -1,6 +1,6 @@
-//! Where things are: the server's socket, and the directories of dev clusters.
+//! Locates the server's socket and the directories of dev clusters.
 //!
-//! Pure but for `of_process`, which reads the environment, and `alive`, which knocks. Called by `client` and `dev`.
+//! Reads the environment and the state directory, and probes sockets; changes nothing.
 
 use std::path::{Path, PathBuf};
 
@@ -9,21 +9,20 @@ use crate::exit::{Exit, Failure};
 
 /// The socket of the server a package installs.
 pub const SYSTEM_SOCKET: &str = "/run/wherry/api.sock";
-/// The dev cluster that is meant when none is named.
+/// The default name of a dev cluster.
 pub const DEFAULT_DEV: &str = "default";
 
-/// What of the environment says where things are.
+/// Base paths, derived from the environment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Places {
-    /// `XDG_STATE_HOME` or `HOME/.local/state`, with `wherry` behind it.
+    /// `$XDG_STATE_HOME/wherry` or `~/.local/state/wherry`.
     pub state: PathBuf,
     pub system_socket: PathBuf,
-    /// `XDG_CONFIG_HOME` or `HOME/.config`, with `wherry` behind it: contexts, with their keys.
+    /// `$XDG_CONFIG_HOME/wherry` or `~/.config/wherry`. Holds the contexts and their keys.
     pub config: PathBuf,
 }
 
 impl Places {
-    /// From the environment of this process.
     pub fn of_process() -> Places {
         let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let home = || absolute("HOME").unwrap_or_else(|| PathBuf::from("/root"));
@@ -50,8 +49,8 @@ impl Places {
         names
     }
 
-    /// The socket to talk to: `--socket` (WHERRY_SOCKET), `--cluster` (WHERRY_DEV), the dev cluster `default`,
-    /// the only dev cluster that answers, the system's.
+    /// Chooses the socket. In order: `--socket`, `--cluster`, the dev cluster `default`, the only running dev cluster,
+    /// the system socket.
     pub fn socket(&self, target: &Target, alive: impl Fn(&Path) -> bool) -> Result<PathBuf, Failure> {
         if let Some(path) = &target.socket {
             return Ok(path.clone());
@@ -75,7 +74,7 @@ impl Places {
     }
 }
 
-/// A dev cluster's name is a name like any other, as directories and networks bear it.
+/// Validates a dev cluster's name by the rules for project names, since it becomes part of a path.
 pub fn check_name(name: &str) -> Result<(), Failure> {
     match name.parse::<proto::id::ProjectName>() {
         Ok(_) => Ok(()),
@@ -86,7 +85,7 @@ pub fn check_name(name: &str) -> Result<(), Failure> {
     }
 }
 
-/// Does a server listen there? A socket that may not be opened counts: its error says more than its absence.
+/// Whether a server listens on the socket. "Permission denied" counts as yes, so that the user sees that error.
 pub fn alive(path: &Path) -> bool {
     match std::os::unix::net::UnixStream::connect(path) {
         Ok(_) => true,

@@ -1,6 +1,4 @@
-//! Programs that ctl begins and finds again: what they wrote last, and which file they were started from.
-//!
-//! Looks only. Called by `dev` and `host`, which begin and end them.
+//! Read-only helpers for the processes that `dev` and `host` start: log tails and executable identity.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -16,7 +14,7 @@ pub fn log_tail(log: &Path) -> Vec<String> {
     all.iter().skip(all.len().saturating_sub(LOG_LINES)).map(|line| format!("  | {line}")).collect()
 }
 
-/// Which file it is, links followed: one that took the place of another is another.
+/// Device and inode, following symlinks. Differs once the file at `path` has been replaced.
 pub fn file_id(path: impl AsRef<Path>) -> Option<(u64, u64)> {
     std::fs::metadata(path).ok().map(|m| (m.dev(), m.ino()))
 }

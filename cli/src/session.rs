@@ -1,6 +1,6 @@
-//! One run of ctl: the terminal, the cluster it is about, the directory and environment it was started in.
+//! The context of one ctl run: terminal, selected cluster, working directory and environment.
 //!
-//! Decides nothing; gives commands what all of them need. Made in `lib.rs`, by `dev` and by tests.
+//! Passed to every command. Created in `lib.rs`, by `dev` and by tests.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,7 +12,6 @@ use crate::exit::Failure;
 use crate::output::Terminal;
 use crate::paths::{self, Places};
 
-/// What a command works with.
 #[derive(Debug)]
 pub struct Session {
     pub terminal: Terminal,
@@ -45,11 +44,11 @@ impl Session {
         Ok(Client::connect(&socket).await?)
     }
 
-    /// The context that is meant: the one named, or, when nothing at all is named, the one in use.
+    /// The selected context, or the default one if no context, socket or dev cluster is given.
     fn context(&self) -> Result<Option<String>, Failure> {
         let from_environment = |name: &str, value: &str| self.env.get(name).is_some_and(|v| v == value);
         match (&self.target.context, &self.target.socket, &self.target.cluster) {
-            // A word on the line wins over one in the environment.
+            // A command line option wins over an environment variable.
             (Some(name), Some(socket), _)
                 if from_environment("WHERRY_CONTEXT", name)
                     && !from_environment("WHERRY_SOCKET", &socket.to_string_lossy()) =>
@@ -67,7 +66,7 @@ impl Session {
         }
     }
 
-    /// `ctl` and the options that lead to the same cluster again, for commands suggested to the user.
+    /// `ctl` plus the options that select this cluster, as a prefix for suggested commands.
     pub fn ctl(&self) -> String {
         if let Some(name) = self.target.context.as_ref().filter(|_| !self.env.contains_key("WHERRY_CONTEXT")) {
             return format!("ctl --context {name}");

@@ -1,16 +1,14 @@
-//! Spans and moments as people write and read them: `5m`, `2h13m`, RFC 3339.
-//!
-//! Never reads a clock but in `now_ms`. Called by the argument parser, tables and JSON.
+//! Parses and formats durations and timestamps: `5m`, `2h13m`, RFC 3339. Only `now_ms` reads the clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970 on this machine's clock: for ages, never for order.
+/// The wall clock in Unix milliseconds. Not monotonic, so do not order by it.
 pub fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// `500ms`, `30s`, `5m`, `1h30m`, `2d`.
+/// Parses a duration such as `500ms`, `30s`, `5m`, `1h30m` or `2d`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("`{text}` is not a span of time; write one such as 500ms, 30s, 5m or 1h30m");
     let mut total_ms: u64 = 0;
@@ -34,7 +32,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     if text.is_empty() { Err(wrong()) } else { Ok(Duration::from_millis(total_ms)) }
 }
 
-/// A span in at most two units: `340ms` is `0s`, `5m12s`, `2h13m`, `3d4h`.
+/// Formats a duration with at most two units: `5m12s`, `2h13m`, `3d4h`. Less than a second is `0s`.
 pub fn age(ms: u64) -> String {
     let seconds = ms / 1000;
     let pair = |big: u64, big_unit: &str, small: u64, small_unit: &str| match small {
@@ -49,7 +47,7 @@ pub fn age(ms: u64) -> String {
     }
 }
 
-/// The age of a moment, `-` when it is not known.
+/// Formats the time since `then_unix_ms`; `-` if that is 0 (unknown).
 pub fn age_since(now_unix_ms: u64, then_unix_ms: u64) -> String {
     match then_unix_ms {
         0 => "-".to_owned(),

@@ -1,6 +1,6 @@
-//! The text of a join token, from wherever it is given: a file, standard input, the environment. In one way for all commands.
+//! Reads a join token from a file, standard input or the environment.
 //!
-//! Never shows it. Called by `command/context` and `command/cluster`.
+//! Never prints the token. Called by `command/context` and `command/cluster`.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -12,16 +12,15 @@ use proto::limits::JOIN_TOKEN_MAX_BYTES;
 use crate::exit::Failure;
 use crate::session::Session;
 
-/// The variable that holds it where no file is named.
+/// The environment variable used if there is no `--token-file`.
 pub const VARIABLE: &str = "WHERRY_TOKEN";
-/// Names standard input in the place of a file.
+/// The file name that stands for standard input.
 pub const STDIN: &str = "-";
 
-/// A token as it was written, and as it was read.
+/// A join token, as text and parsed.
 pub struct TokenText {
-    /// Without what stood around it.
+    /// Trimmed of surrounding whitespace.
     pub text: String,
-    /// Of the kind that was asked for.
     pub token: JoinToken,
 }
 
@@ -31,10 +30,10 @@ impl std::fmt::Debug for TokenText {
     }
 }
 
-/// The token that was given, if one was; a broken one, or one of another kind, is told before anything is done with it.
+/// Reads and validates the token, if one was given.
 ///
 /// # Errors
-/// When the file cannot be read, or holds no such token.
+/// The file is unreadable, or the token is malformed or not of this `kind`.
 pub fn read(session: &Session, file: Option<&Path>, kind: TokenKind) -> Result<Option<TokenText>, Failure> {
     let text = match file {
         Some(path) if path.as_os_str() == STDIN => Some(bounded(io::stdin().lock(), "from standard input")?),
@@ -52,7 +51,7 @@ pub fn read(session: &Session, file: Option<&Path>, kind: TokenKind) -> Result<O
     Ok(Some(TokenText { text, token }))
 }
 
-/// What is longer is another file, and none of it is read further.
+/// Reads up to the maximum token length. Longer input must be the wrong file, and is rejected.
 fn bounded(from: impl Read, shown: &str) -> Result<String, Failure> {
     let mut text = String::new();
     let limit = JOIN_TOKEN_MAX_BYTES as u64;

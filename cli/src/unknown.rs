@@ -1,7 +1,6 @@
-//! A first word that ctl does not know: one of Docker's is answered with what does the same, any other with ctl's own word that
-//! was probably meant.
+//! Handles an unknown subcommand: suggests the equivalent of a Docker command, or else a similar ctl command.
 //!
-//! Pure. Words that are declared but hidden (`up`, `stop`) are answered in `lib.rs`.
+//! Pure. Hidden commands such as `up` and `stop` are handled in `lib.rs`.
 
 use std::ffi::OsString;
 
@@ -11,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::args::Args;
 use crate::exit::Failure;
 
-/// Words of `docker` and `docker compose`, each with commands that exist.
+/// Subcommands of `docker` and `docker compose`, each with what to run instead.
 const OF_DOCKER: [(&str, &[&str]); 16] = [
     ("attach", &["ctl logs -f SERVICE"]),
     ("cp", &["docker cp PROJECT-SERVICE-SLOT:PATH FILE"]),
@@ -31,7 +30,7 @@ const OF_DOCKER: [(&str, &[&str]); 16] = [
     ("wait", &["ctl rollout status SERVICE"]),
 ];
 
-/// The answer to a command line whose first word is Docker's; else clap's own, which must not name words that do nothing.
+/// A hint if the unknown subcommand is Docker's; otherwise clap's error, without suggestions of hidden commands.
 pub fn judge(words: &[OsString], mut error: clap::Error) -> Result<Failure, clap::Error> {
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand).cloned() else {
         return Err(error);

@@ -8,16 +8,13 @@ use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use super::options::ListArgs;
 use crate::time::parse_duration;
 
-/// `ctl token`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = TOKEN_HELP, arg_required_else_help = true)]
 pub struct TokenArgs {
-    /// What to do with them.
     #[command(subcommand)]
     pub command: TokenCommand,
 }
 
-/// Under `ctl token`.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
     /// Make a join token and print it: it is told once
@@ -29,7 +26,7 @@ pub enum TokenCommand {
     Revoke(TokenRevokeArgs),
 }
 
-/// Who may join by a token.
+/// The kinds of join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Joining {
     /// A host that runs containers.
@@ -51,7 +48,6 @@ pub enum Role {
     Viewer,
 }
 
-/// `ctl token create`.
 #[derive(Debug, ClapArgs)]
 pub struct TokenCreateArgs {
     /// Who joins by it: agent, operator or server
@@ -74,23 +70,19 @@ pub struct TokenCreateArgs {
     pub name: Option<String>,
 }
 
-/// `ctl token revoke`.
 #[derive(Debug, ClapArgs)]
 pub struct TokenRevokeArgs {
     /// Its id, as `ctl token list` shows it
     pub id: String,
 }
 
-/// `ctl operator`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = OPERATOR_HELP, arg_required_else_help = true)]
 pub struct OperatorArgs {
-    /// What to do with them.
     #[command(subcommand)]
     pub command: OperatorCommand,
 }
 
-/// Under `ctl operator`.
 #[derive(Debug, Subcommand)]
 pub enum OperatorCommand {
     /// List operators and what they may do
@@ -99,23 +91,19 @@ pub enum OperatorCommand {
     Revoke(OperatorRevokeArgs),
 }
 
-/// `ctl operator revoke`.
 #[derive(Debug, ClapArgs)]
 pub struct OperatorRevokeArgs {
     /// Its name, as `ctl operator list` shows it
     pub name: String,
 }
 
-/// `ctl context`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = CONTEXT_HELP, arg_required_else_help = true)]
 pub struct ContextArgs {
-    /// What to do with them.
     #[command(subcommand)]
     pub command: ContextCommand,
 }
 
-/// Under `ctl context`.
 #[derive(Debug, Subcommand)]
 pub enum ContextCommand {
     /// Join a cluster as an operator, by a token
@@ -129,7 +117,6 @@ pub enum ContextCommand {
     Remove(ContextNameArgs),
 }
 
-/// `ctl context add`.
 #[derive(Debug, ClapArgs)]
 pub struct ContextAddArgs {
     /// How you want to call it
@@ -142,7 +129,7 @@ pub struct ContextAddArgs {
     pub token_file: Option<PathBuf>,
 }
 
-/// `ctl context use`, `ctl context remove`.
+/// Arguments of `ctl context use` and `ctl context remove`.
 #[derive(Debug, ClapArgs)]
 pub struct ContextNameArgs {
     /// Which, as `ctl context list` shows it

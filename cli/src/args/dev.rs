@@ -8,11 +8,9 @@ use proto::needs::Permission;
 use super::options::key_value;
 use crate::name::kind::NameKind;
 
-/// `ctl dev`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DEV_HELP, args_conflicts_with_subcommands = true)]
 pub struct DevArgs {
-    /// `down`, or nothing.
     #[command(subcommand)]
     pub command: Option<DevCommand>,
     /// Compose file to apply [default: the one in this directory, if there is one]
@@ -26,7 +24,6 @@ pub struct DevArgs {
     /// If another build of ctl runs the cluster in the background, take its place; containers run on
     #[arg(long, requires = "detach")]
     pub upgrade: bool,
-    /// How the cluster is named and run.
     #[command(flatten)]
     pub place: DevPlace,
     /// Range of the containers' addresses [default: the first free one from 10.210.0.0/16 on]
@@ -39,12 +36,12 @@ pub struct DevArgs {
     /// A label of its node, for placement; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]
     pub labels: Vec<(String, String)>,
-    /// Set by `--detach` for the process that stays.
+    /// Set by `--detach` when it spawns the background process.
     #[arg(long, hide = true, conflicts_with_all = ["detach", "file"])]
     pub foreground_daemon: bool,
 }
 
-/// Which dev cluster, on which engine.
+/// Selects a dev cluster and its Docker Engine.
 #[derive(Debug, Clone, ClapArgs)]
 pub struct DevPlace {
     /// Name of the cluster: several may run at once [default: default]
@@ -56,17 +53,14 @@ pub struct DevPlace {
     pub docker: String,
 }
 
-/// Under `ctl dev`.
 #[derive(Debug, Subcommand)]
 pub enum DevCommand {
     /// Stop the dev cluster and remove what it made but named volumes
     Down(DevDownArgs),
 }
 
-/// `ctl dev down`.
 #[derive(Debug, ClapArgs)]
 pub struct DevDownArgs {
-    /// Which one.
     #[command(flatten)]
     pub place: DevPlace,
     /// Remove named volumes too

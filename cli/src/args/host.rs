@@ -8,16 +8,13 @@ use proto::needs::Permission;
 use super::options::{Output, Waiting, key_value};
 use crate::name::kind::NameKind;
 
-/// `ctl node`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = NODE_HELP, arg_required_else_help = true)]
 pub struct NodeArgs {
-    /// What to do with it.
     #[command(subcommand)]
     pub command: NodeCommand,
 }
 
-/// Under `ctl node`.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
     /// Give nodes labels for placement, and take some away, while their agents run
@@ -31,7 +28,6 @@ pub enum NodeCommand {
     Remove(NodeRemoveArgs),
 }
 
-/// `ctl node label`.
 #[derive(Debug, ClapArgs)]
 pub struct NodeLabelArgs {
     /// Host name or id, as `ctl get nodes` shows it
@@ -45,7 +41,6 @@ pub struct NodeLabelArgs {
     pub expect: Option<u64>,
 }
 
-/// `ctl node revoke`.
 #[derive(Debug, ClapArgs)]
 pub struct NodeRevokeArgs {
     /// Host name or id, as `ctl get nodes` shows it
@@ -53,7 +48,6 @@ pub struct NodeRevokeArgs {
     pub node: String,
 }
 
-/// `ctl node remove`.
 #[derive(Debug, ClapArgs)]
 pub struct NodeRemoveArgs {
     /// Host name or id, as `ctl get nodes` shows it
@@ -62,21 +56,17 @@ pub struct NodeRemoveArgs {
     /// Do not ask
     #[arg(long, short)]
     pub yes: bool,
-    /// How.
     #[command(flatten)]
     pub output: Output,
 }
 
-/// `ctl server`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = SERVER_HELP, arg_required_else_help = true)]
 pub struct ServerArgs {
-    /// What to do with it.
     #[command(subcommand)]
     pub command: ServerCommand,
 }
 
-/// Under `ctl server`.
 #[derive(Debug, Subcommand)]
 pub enum ServerCommand {
     /// Let a server vote, in the place of another if there are enough; an odd number votes by itself
@@ -85,23 +75,19 @@ pub enum ServerCommand {
     Remove(ServerNameArgs),
 }
 
-/// A server.
 #[derive(Debug, ClapArgs)]
 pub struct ServerNameArgs {
     /// Host name or id, as `ctl get servers` shows it
     pub server: String,
 }
 
-/// `ctl cluster`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = CLUSTER_HELP, arg_required_else_help = true)]
 pub struct ClusterArgs {
-    /// What this host becomes, or what is done to the cluster as a whole.
     #[command(subcommand)]
     pub command: ClusterCommand,
 }
 
-/// Under `ctl cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Start a server and an agent here; print the line that the next host pastes
@@ -113,15 +99,13 @@ pub enum ClusterCommand {
     RotateKey(RotateKeyArgs),
 }
 
-/// `ctl cluster rotate-key`.
 #[derive(Debug, ClapArgs)]
 pub struct RotateKeyArgs {
-    /// How long to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }
 
-/// How a host's programs are run.
+/// Options shared by `ctl cluster init` and `ctl cluster join`.
 #[derive(Debug, ClapArgs)]
 pub struct HostArgs {
     /// Keep all of it below this directory and start plain processes, also where systemd runs
@@ -138,7 +122,6 @@ pub struct HostArgs {
     pub labels: Vec<(String, String)>,
 }
 
-/// `ctl cluster init`.
 #[derive(Debug, ClapArgs)]
 pub struct ClusterInitArgs {
     /// The address that other hosts reach this one by [default: that of the way out]
@@ -147,12 +130,10 @@ pub struct ClusterInitArgs {
     /// How many hosts may join by the line that is printed
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub uses: u32,
-    /// How it is run.
     #[command(flatten)]
     pub host: HostArgs,
 }
 
-/// `ctl cluster join`.
 #[derive(Debug, ClapArgs)]
 pub struct ClusterJoinArgs {
     /// Servers, HOST or HOST:PORT, separated by commas
@@ -161,7 +142,6 @@ pub struct ClusterJoinArgs {
     /// File with the join token, `-` for standard input [default: the variable WHERRY_TOKEN]
     #[arg(long, value_name = "FILE", env = "WHERRY_TOKEN_FILE", hide_env_values = true)]
     pub token_file: Option<PathBuf>,
-    /// How it is run.
     #[command(flatten)]
     pub host: HostArgs,
 }

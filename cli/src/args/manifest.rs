@@ -6,11 +6,9 @@ use clap::{Args as ClapArgs, ValueEnum};
 
 use super::options::{ManifestArgs, Output, Waiting};
 
-/// `ctl apply`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = APPLY_HELP)]
 pub struct ApplyArgs {
-    /// Which manifest.
     #[command(flatten)]
     pub manifest: ManifestArgs,
     /// Remove services of the project that the file no longer has
@@ -22,23 +20,20 @@ pub struct ApplyArgs {
     /// Refuse unless N is the present release (0: the project is new), as `ctl plan` printed it
     #[arg(long, value_name = "N")]
     pub expect_release: Option<u64>,
-    /// How long to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }
 
 impl ApplyArgs {
-    /// The same as `ctl plan`.
+    /// The `ctl plan` arguments that `--dry-run` stands for.
     pub fn plan(&self) -> PlanArgs {
         PlanArgs { manifest: self.manifest.clone(), prune: self.prune, exit_code: false, output: Output::default() }
     }
 }
 
-/// `ctl plan`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = PLAN_HELP)]
 pub struct PlanArgs {
-    /// Which manifest.
     #[command(flatten)]
     pub manifest: ManifestArgs,
     /// Plan to remove services of the project that the file no longer has
@@ -47,34 +42,28 @@ pub struct PlanArgs {
     /// Exit with 1 if something would change or cannot be placed
     #[arg(long)]
     pub exit_code: bool,
-    /// How.
     #[command(flatten)]
     pub output: Output,
 }
 
-/// `ctl check`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = CHECK_HELP)]
 pub struct CheckArgs {
     /// Compose file, the same as `-f FILE`
     #[arg(value_name = "FILE", conflicts_with = "file")]
     pub path: Option<PathBuf>,
-    /// Which manifest.
     #[command(flatten)]
     pub manifest: ManifestArgs,
     /// Only what is translated or refused
     #[arg(long, short)]
     pub quiet: bool,
-    /// How.
     #[command(flatten)]
     pub output: Output,
 }
 
-/// `ctl config`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = CONFIG_HELP)]
 pub struct ConfigArgs {
-    /// Which manifest.
     #[command(flatten)]
     pub manifest: ManifestArgs,
     /// Form of the output: yaml or json
@@ -87,12 +76,11 @@ pub struct ConfigArgs {
     /// Leave variables as they are written
     #[arg(long)]
     pub no_interpolate: bool,
-    /// What to print instead of the file.
     #[command(flatten)]
     pub part: ConfigPart,
 }
 
-/// Forms of a Compose file.
+/// Output formats of `ctl config`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum ConfigFormat {
     /// As people write it.
@@ -102,7 +90,7 @@ pub enum ConfigFormat {
     Json,
 }
 
-/// Parts of a manifest, a line for each item.
+/// Flags that make `ctl config` print a list instead of the whole file.
 #[derive(Debug, Clone, Default, ClapArgs)]
 #[group(multiple = false)]
 pub struct ConfigPart {

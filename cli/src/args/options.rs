@@ -8,7 +8,7 @@ use clap::{Args as ClapArgs, ValueEnum};
 use crate::name::kind::NameKind;
 use crate::time::parse_duration;
 
-/// How long to wait.
+/// Options of the commands that wait for a change to take effect.
 #[derive(Debug, Clone, Copy, ClapArgs)]
 pub struct Waiting {
     /// Return as soon as the cluster has accepted it
@@ -19,7 +19,7 @@ pub struct Waiting {
     pub timeout: Duration,
 }
 
-/// Which manifest.
+/// Options that select the Compose files, project name, profiles and env files.
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct ManifestArgs {
     /// Compose file, `-` for standard input; several are merged, each over those before it [default: the one in this
@@ -38,13 +38,13 @@ pub struct ManifestArgs {
 }
 
 impl ManifestArgs {
-    /// A file, or that of the directory, and nothing else.
+    /// Default options with the given file, or else the working directory's.
     pub fn of(file: Option<&PathBuf>) -> ManifestArgs {
         ManifestArgs { file: file.into_iter().cloned().collect(), ..ManifestArgs::default() }
     }
 }
 
-/// Which project a name is looked for in.
+/// The `--project` option, which scopes name lookups.
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct InProject {
     /// Only this project
@@ -68,7 +68,7 @@ pub enum Format {
     Name,
 }
 
-/// `-o`.
+/// The `-o` option.
 #[derive(Debug, Clone, Copy, Default, ClapArgs)]
 pub struct Output {
     /// Form of the output: table, wide, json, yaml or name
@@ -77,10 +77,8 @@ pub struct Output {
     pub format: Format,
 }
 
-/// A list.
 #[derive(Debug, ClapArgs)]
 pub struct ListArgs {
-    /// How.
     #[command(flatten)]
     pub output: Output,
 }

@@ -1,4 +1,4 @@
-//! Commands that only look: `get`, `ps`, `describe`, `why`, `events`, `logs` and `dns`.
+//! Arguments of the read-only commands: `get`, `ps`, `describe`, `why`, `events`, `logs` and `dns`.
 
 use std::time::Duration;
 
@@ -39,7 +39,6 @@ pub enum Kind {
     All,
 }
 
-/// `ctl get`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = GET_HELP)]
 pub struct GetArgs {
@@ -49,10 +48,8 @@ pub struct GetArgs {
     /// Only the one of this name
     #[arg(add = NameKind::OfKind)]
     pub name: Option<String>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
-    /// How.
     #[command(flatten)]
     pub output: Output,
     /// Show it again whenever it changes
@@ -73,7 +70,7 @@ pub struct GetArgs {
 }
 
 impl GetArgs {
-    /// The same as `ctl events`.
+    /// The `ctl events` arguments that `ctl get events` stands for.
     pub fn events(&self) -> EventsArgs {
         EventsArgs {
             name: self.name.clone(),
@@ -86,20 +83,17 @@ impl GetArgs {
     }
 }
 
-/// `ctl ps`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = PS_HELP)]
 pub struct PsArgs {
     /// Only this service's tasks
     #[arg(add = NameKind::Slots)]
     pub name: Option<String>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
     /// Tasks of all projects, also in the directory of a Compose file
     #[arg(long, short, conflicts_with = "project")]
     pub all: bool,
-    /// How.
     #[command(flatten)]
     pub output: Output,
     /// Show it again whenever it changes
@@ -110,7 +104,6 @@ pub struct PsArgs {
     pub stale: bool,
 }
 
-/// `ctl describe`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DESCRIBE_HELP)]
 pub struct DescribeArgs {
@@ -120,25 +113,22 @@ pub struct DescribeArgs {
     /// Its name, such as shop/web or shop/web.1
     #[arg(add = NameKind::OfKind)]
     pub name: String,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
 }
 
-/// `ctl why`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = WHY_HELP)]
 pub struct WhyArgs {
     /// A service, a slot, a project or a node; in front of it its kind, where two have one name
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = NameKind::Anything)]
     pub words: Vec<String>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
 }
 
 impl WhyArgs {
-    /// The kind, if one was named, and the name.
+    /// Splits the positional arguments into the optional kind and the name.
     pub fn asked(&self) -> Result<(Option<WhyKind>, &str), Failure> {
         match self.words.as_slice() {
             [name] => Ok((None, name)),
@@ -154,25 +144,21 @@ impl WhyArgs {
     }
 }
 
-/// What can be asked why.
+/// The kinds of object that `ctl why` explains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WhyKind {
     /// A service or a slot.
     Service,
-    /// A project.
     Project,
-    /// A node.
     Node,
 }
 
-/// `ctl events`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = EVENTS_HELP)]
 pub struct EventsArgs {
     /// Only about this and its parts: a service, a slot, a project or a node
     #[arg(add = NameKind::Anything)]
     pub name: Option<String>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
     /// Go on as they happen: each once, in order
@@ -184,19 +170,16 @@ pub struct EventsArgs {
     /// Of what happened before only the last so many [default: 200]
     #[arg(long, short = 'n', value_name = "N")]
     pub tail: Option<u32>,
-    /// How.
     #[command(flatten)]
     pub output: Output,
 }
 
-/// `ctl logs`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = LOGS_HELP)]
 pub struct LogsArgs {
     /// [PROJECT/]SERVICE[.SLOT] or PROJECT; several are merged by time [default: the project of this directory]
     #[arg(add = NameKind::Slots)]
     pub names: Vec<String>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
     /// Go on as they write
@@ -219,16 +202,13 @@ pub struct LogsArgs {
     pub no_log_prefix: bool,
 }
 
-/// `ctl dns`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DNS_HELP, arg_required_else_help = true)]
 pub struct DnsArgs {
-    /// `lookup`.
     #[command(subcommand)]
     pub command: DnsCommand,
 }
 
-/// Under `ctl dns`.
 #[derive(Debug, Subcommand)]
 pub enum DnsCommand {
     /// Look a name up as a container would, and print the answers
@@ -256,13 +236,11 @@ pub enum RecordKind {
     Txt,
 }
 
-/// `ctl dns lookup`.
 #[derive(Debug, ClapArgs)]
 pub struct LookupArgs {
     /// web, web.shop, 1.web, _http._tcp.web, an address, or a name that ends in a dot
     #[arg(add = NameKind::Services)]
     pub name: String,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
     /// A, AAAA, SRV, PTR or TXT [default: A; SRV for _service._proto; PTR for an address]

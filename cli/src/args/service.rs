@@ -7,31 +7,25 @@ use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use super::options::{InProject, Output, Waiting};
 use crate::name::kind::NameKind;
 
-/// `ctl scale`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = SCALE_HELP)]
 pub struct ScaleArgs {
     /// [PROJECT/]SERVICE=N
     #[arg(required = true, value_name = "SERVICE=N", add = NameKind::Scaled)]
     pub changes: Vec<String>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
-    /// How long to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }
 
-/// `ctl rollout`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = ROLLOUT_HELP, arg_required_else_help = true)]
 pub struct RolloutArgs {
-    /// What to do.
     #[command(subcommand)]
     pub command: RolloutCommand,
 }
 
-/// Under `ctl rollout`.
 #[derive(Debug, Subcommand)]
 pub enum RolloutCommand {
     /// Show how far the last change of a service has come, slot by slot
@@ -46,21 +40,18 @@ pub enum RolloutCommand {
     Resume(RolloutSteerArgs),
 }
 
-/// `ctl rollout status` and `history`.
+/// Arguments of `ctl rollout status` and `history`.
 #[derive(Debug, ClapArgs)]
 pub struct RolloutShowArgs {
     /// [PROJECT/]SERVICE
     #[arg(add = NameKind::Services)]
     pub service: String,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
-    /// How.
     #[command(flatten)]
     pub output: Output,
 }
 
-/// `ctl rollout undo`.
 #[derive(Debug, ClapArgs)]
 pub struct RolloutUndoArgs {
     /// [PROJECT/]SERVICE
@@ -69,21 +60,18 @@ pub struct RolloutUndoArgs {
     /// The release whose spec it gets [default: the last one in which it was another]
     #[arg(long, value_name = "N")]
     pub to_release: Option<u64>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
-    /// How long to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }
 
-/// `ctl rollout pause` and `resume`.
+/// Arguments of `ctl rollout pause` and `resume`.
 #[derive(Debug, ClapArgs)]
 pub struct RolloutSteerArgs {
     /// [PROJECT/]SERVICE
     #[arg(add = NameKind::Services)]
     pub service: String,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
 }
@@ -99,7 +87,6 @@ pub enum Deletable {
     Service,
 }
 
-/// `ctl delete`.
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DELETE_HELP)]
 pub struct DeleteArgs {
@@ -112,7 +99,6 @@ pub struct DeleteArgs {
     /// The project of this Compose file
     #[arg(long, short, value_name = "FILE", conflicts_with = "kind")]
     pub file: Option<PathBuf>,
-    /// Where.
     #[command(flatten)]
     pub scope: InProject,
     /// Remove its named volumes too
@@ -121,7 +107,6 @@ pub struct DeleteArgs {
     /// Do not ask
     #[arg(long, short)]
     pub yes: bool,
-    /// How long to wait.
     #[command(flatten)]
     pub waiting: Waiting,
 }

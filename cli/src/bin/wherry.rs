@@ -1,4 +1,4 @@
-//! `wherry`: all programs in one file. The name it is called by, or its first word, says which; otherwise it is `ctl`.
+//! The multi-call binary `wherry`. `argv[0]` or the first argument selects the program; the default is `ctl`.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -12,7 +12,7 @@ fn main() -> ExitCode {
     let called = words.first().and_then(|word| Path::new(word).file_name()).map(|name| name.to_owned());
     let role = match called.as_ref().and_then(|name| name.to_str()).and_then(role) {
         Some(role) => Some(role),
-        // `wherry agent ...`: the role's own name is what it finds as its first word.
+        // For `wherry agent ...`, drop `wherry` so that the program sees its own name as argv[0].
         None => words.get(1).and_then(|word| word.to_str()).and_then(role).inspect(|_| drop(words.remove(0))),
     };
     let words = words.into_iter();

@@ -1,4 +1,4 @@
-//! Why a call did not succeed, and what ctl says of it.
+//! Errors of API calls, and their conversion to messages, hints and exit codes.
 
 use std::path::PathBuf;
 
@@ -7,45 +7,26 @@ use proto::v1;
 use super::transport::ClusterAddress;
 use crate::exit::{Exit, Failure};
 
-/// Why a call did not succeed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum CallError {
-    /// Nobody answers.
     #[error("no server answers at {place}: {cause}")]
-    Unreachable {
-        /// The socket, or the context.
-        place: ClusterAddress,
-        cause: String,
-    },
-    /// The socket is another user's.
+    Unreachable { place: ClusterAddress, cause: String },
     #[error("this user may not open the server's socket {socket}")]
     Forbidden { socket: PathBuf },
-    /// A change whose outcome is not known.
+    /// A write that may or may not have been applied.
     #[error("{what}: the outcome is unknown: {cause}")]
     OutcomeUnknown { what: &'static str, cause: String },
-    /// A question that got no answer in time.
+    /// A read that timed out.
     #[error("{what}: no answer within {after_s} s")]
     Deadline { what: &'static str, after_s: u64 },
-    /// What was asked is not allowed as it is.
+    /// The server rejected the request; `refusal` has per-field details.
     #[error("{message}")]
-    Refused {
-        /// The server's words.
-        message: String,
-        refusal: v1::Refusal,
-    },
-    /// There is no such thing.
+    Refused { message: String, refusal: v1::Refusal },
     #[error("{message}")]
-    NotFound {
-        /// The server's words.
-        message: String,
-    },
-    /// Anything else the server said.
+    NotFound { message: String },
+    /// Any other server error.
     #[error("{what} failed: {message}")]
-    Failed {
-        what: &'static str,
-        /// The server's words.
-        message: String,
-    },
+    Failed { what: &'static str, message: String },
 }
 
 impl From<CallError> for Failure {

@@ -1,4 +1,4 @@
-//! Which images a spec's names mean now, asked before it is sent.
+//! Pins a spec's image names to ids or digests before the spec is sent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,11 @@ use tonic::Request;
 
 use super::Client;
 
-/// Time for nodes and registries to say. Without an answer the apply goes on.
+/// Timeout for resolving images. After it the apply continues with unpinned names.
 const DEADLINE: Duration = Duration::from_secs(8);
 
 impl Client {
-    /// Writes into a spec which images its names mean now. What nobody can say stays open: then the first node that pulls decides.
-    /// Returns what people should know of it.
+    /// Pins the images in `spec` and returns warnings. An unresolved one is pinned later, by the first node to pull.
     pub async fn settle_images(&self, spec: &mut ProjectSpec) -> Vec<String> {
         let mut request = Request::new(v1::ResolveImagesRequest { project: Some((&*spec).into()) });
         request.set_timeout(DEADLINE);

@@ -1,4 +1,4 @@
-//! Containers' output over broken connections and changes of the leader: each line once, none left out.
+//! Reads container logs across reconnects and leader changes, without duplicates or gaps.
 //!
 //! Never prints. Called by `logs` and `dev`.
 
@@ -13,20 +13,20 @@ use super::{CallError, Client, Incoming};
 
 const READING: &str = "reading logs";
 const AGAIN_PAUSE: Duration = Duration::from_millis(300);
-/// When nothing came for so long, all that was there has come.
+/// After this much silence, the existing log lines are assumed to have all arrived.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// What is read, and how far.
+/// A resumable log stream.
 #[derive(Debug)]
 pub struct Logs {
     client: Client,
     request: v1::LogsRequest,
     stream: Option<Incoming<v1::LogChunk>>,
     tasks: BTreeMap<u64, Progress>,
-    /// The latest time of a line, in nanoseconds.
+    /// The newest line timestamp seen so far.
     latest_unix_ns: u64,
     lost: Option<Outage>,
-    /// A server of an earlier release answers: it does not say that all came.
+    /// The server is an older version that sends no end-of-log marker.
     is_earlier: bool,
 }
 
@@ -34,11 +34,11 @@ pub struct Logs {
 #[derive(Debug, Default)]
 struct Progress {
     position: LogPosition,
-    /// When its agent began to read, by the node's clock.
+    /// When the agent opened the log, by the node's clock.
     opened_at_unix_ms: u64,
 }
 
-/// No server answers.
+/// A period in which no server is reachable.
 #[derive(Debug)]
 struct Outage {
     since: Instant,
@@ -50,7 +50,7 @@ struct Outage {
 impl Logs {
     pub fn new(client: Client, targets: Vec<v1::LogTarget>, query: v1::LogQuery) -> Logs {
         let query = Some(query);
-        // A server of an earlier release knows one service only.
+        // Older servers ignore `targets` and accept only a single service.
         let (service, slot) = match targets.as_slice() {
             [one] if !one.service.is_empty() => {
                 (Some(v1::ServiceKey { project: one.project.clone(), service: one.service.clone() }), one.slot)
@@ -61,10 +61,10 @@ impl Logs {
         Logs { client, request, stream: None, tasks: BTreeMap::new(), latest_unix_ns: 0, lost: None, is_earlier: false }
     }
 
-    /// The next lines; `None`: there are no more. Safe to drop and call again.
+    /// The next lines, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// What the servers refuse; that none answers, unless the output is followed.
+    /// The server rejects the request or, unless following, stays unreachable.
     pub async fn next(&mut self) -> Result<Option<Vec<v1::LogLines>>, CallError> {
         loop {
             let Some(stream) = &mut self.stream else {
@@ -121,8 +121,8 @@ impl Logs {
         }
     }
 
-    /// The stream broke. A container that showed nothing by then, although what was there had come, is read on from when its
-    /// agent began: `--tail 0` must not leave out what it writes meanwhile.
+    /// After a disconnect, makes containers without output so far resume from when their log was opened, provided that
+    /// the backlog had arrived. Otherwise `--tail 0` would lose lines written during the outage.
     fn settle(&mut self, was_quiet: bool) {
         let latest_unix_ms = self.latest_unix_ns / 1_000_000;
         for progress in self.tasks.values_mut().filter(|p| was_quiet || latest_unix_ms > p.opened_at_unix_ms) {
@@ -130,7 +130,7 @@ impl Logs {
         }
     }
 
-    /// A server went away: another one may answer. What is followed is waited for without end, which is told once.
+    /// Decides whether to retry after an error. When following, retries forever and returns one notice of the outage.
     fn lose(&mut self, problem: CallError) -> Result<Option<v1::LogLines>, CallError> {
         let passes = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
         let (follows, patience) = (self.follows(), self.client.read_deadline);

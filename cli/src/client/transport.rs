@@ -1,6 +1,6 @@
-//! The way to a cluster: one channel over a socket of this host, or, to other hosts, whichever shows the present certificate.
+//! The gRPC channel to a cluster: a local unix socket, or TLS with the current client certificate.
 //!
-//! Never judges an answer. Called by `client`.
+//! Called by `client`, which interprets the responses.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::context::Contexts;
 
-/// Between pings of a server on another host, and the longest wait for one to come back.
+/// HTTP/2 keepalive interval and timeout for remote servers.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// Which cluster a client talks to.
@@ -39,12 +39,12 @@ impl std::fmt::Display for ClusterAddress {
 pub(super) enum Transport {
     /// Over a socket of this host.
     Local(Channel),
-    /// Over TLS, seen as whom the context says.
+    /// Over TLS, authenticated with the context's certificate.
     Remote { remote: Arc<Remote>, name: String, contexts: Contexts },
 }
 
-/// What a stream brings. One that has no end of its own ends when another certificate is shown: it is to be opened again,
-/// with that one, before the right of the earlier one is over.
+/// A response stream. An endless one is interrupted when the client certificate is renewed, so that the caller reopens
+/// it before the old certificate expires.
 #[derive(Debug)]
 pub struct Incoming<A> {
     stream: Streaming<A>,
@@ -54,7 +54,7 @@ pub struct Incoming<A> {
 // === impl Transport ===
 
 impl Transport {
-    /// The channel that calls made now take.
+    /// The channel for new calls.
     pub(super) fn channel(&self) -> Channel {
         match self {
             Transport::Local(channel) => channel.clone(),
@@ -66,7 +66,7 @@ impl Transport {
         }
     }
 
-    /// Whose turn it is, and how many servers there are.
+    /// The failover counter that identifies the current server, and the number of known servers.
     pub(super) fn turn(&self) -> (u64, usize) {
         match self {
             Transport::Local(_) => (0, 1),
@@ -74,8 +74,8 @@ impl Transport {
         }
     }
 
-    /// Does this refusal speak for the server alone that was asked? Then the next one is asked from now on. A server that was
-    /// removed is refused by the others itself, and passes that on.
+    /// If the error is specific to the contacted server, fails over to the next and returns true. That includes
+    /// `Unauthenticated`, which a removed server relays when its peers reject it.
     pub(super) fn pass_over(&self, turn: u64, status: &Status) -> bool {
         let of_the_server = matches!(status.code(), Code::Unavailable | Code::Unauthenticated);
         if let (Transport::Remote { remote, .. }, true) = (self, of_the_server) {
@@ -84,14 +84,14 @@ impl Transport {
         of_the_server
     }
 
-    /// Remembers where an answer says that the servers are.
+    /// Saves the reported server addresses in the context.
     pub(super) fn learn(&self, servers: &[v1::Server]) {
         if let Transport::Remote { remote, name, contexts } = self {
             contexts.learn(name, remote, servers.iter().map(|server| server.operators.clone()).collect());
         }
     }
 
-    /// Changes whenever another certificate is shown than now; to be asked before a stream is opened.
+    /// A watch that fires when the client certificate changes. Take it before opening a stream.
     pub(super) fn shown(&self) -> Option<watch::Receiver<u64>> {
         match self {
             Transport::Local(_) => None,
@@ -100,7 +100,7 @@ impl Transport {
     }
 }
 
-/// A connection that broke under a call is a server that went away, whatever the transport calls it.
+/// Maps broken-connection errors to `Unavailable`, whichever code tonic gave them.
 pub(super) fn server_gone(status: Status) -> Status {
     let causes = || std::iter::successors(std::error::Error::source(&status), |cause| cause.source());
     let is_late = causes().any(|cause| cause.is::<tonic::TimeoutExpired>());
@@ -116,15 +116,15 @@ pub(super) fn server_gone(status: Status) -> Status {
 // === impl Incoming ===
 
 impl<A> Incoming<A> {
-    /// `shown`: for a stream without an end of its own.
+    /// `shown`: the certificate watch; given for endless streams only.
     pub(super) fn new(stream: Streaming<A>, shown: Option<watch::Receiver<u64>>) -> Incoming<A> {
         Incoming { stream, shown }
     }
 
-    /// The next, or the end. Safe to drop and call again.
+    /// The next message, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// What the server says; *unavailable* when it is time to open the stream anew.
+    /// The server's error, or `Unavailable` when the stream must be reopened.
     pub async fn message(&mut self) -> Result<Option<A>, Status> {
         let Some(shown) = &mut self.shown else { return self.stream.message().await.map_err(server_gone) };
         tokio::select! {

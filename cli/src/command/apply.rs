@@ -36,26 +36,24 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
     send(session, &client, loaded, asked).await
 }
 
-/// How a manifest is to be applied.
 #[derive(Debug, Clone, Copy)]
 pub struct ApplyOptions {
     pub waiting: Waiting,
     /// Services that the file no longer has are removed.
     pub prune: bool,
-    /// It is refused unless this is the present release.
+    /// Fail unless this is the project's current release.
     pub expected_release: Option<u64>,
-    /// What the caller does then.
     pub after: After,
-    /// When the cluster was started, if that was for this apply.
+    /// The cluster's start time, if it was started just for this apply.
     pub cluster_since_unix_ms: Option<u64>,
 }
 
 /// What follows a successful apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum After {
-    /// The prompt: the next command is suggested.
+    /// ctl exits, after suggesting a next command.
     Return,
-    /// The output of the services.
+    /// ctl follows the services' logs.
     Follow,
 }
 
@@ -103,7 +101,7 @@ fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {
     }
 }
 
-/// Does a service run once to do something that ends? One that serves others, or is checked, is a server whatever becomes of it.
+/// Whether a service looks like a one-off job: no restart, ports or health check, and others await only its exit.
 fn ends(spec: &ProjectSpec, name: &ServiceName) -> bool {
     let serves = |s: &ServiceSpec| {
         s.depends_on.get(name).is_some_and(|dependency| dependency.condition != DependencyCondition::Completed)
@@ -150,7 +148,7 @@ fn show_result(session: &mut Session, snapshot: &v1::Snapshot) -> Result<(), Fai
     Ok(())
 }
 
-/// Where a service that is new or another one keeps data that nobody gave a name, and how to give it one without losing them.
+/// Points out the anonymous volumes of new or changed services, and how to name them without losing data.
 fn say_unnamed_volumes(session: &mut Session, spec: &ProjectSpec, snapshot: &v1::Snapshot, changed: &BTreeSet<String>) {
     let is_told = |v: &&v1::Volume| {
         let service = v.service.as_ref().filter(|key| key.project == spec.name.as_str());
@@ -168,7 +166,7 @@ fn say_unnamed_volumes(session: &mut Session, spec: &ProjectSpec, snapshot: &v1:
     }
 }
 
-/// The next command, for the service one looks at first.
+/// Suggests a `ctl logs` command for the project's main service.
 fn suggest(session: &mut Session, spec: &ProjectSpec) {
     if let Some(service) = entrance(spec) {
         let ctl = session.ctl();
@@ -176,7 +174,7 @@ fn suggest(session: &mut Session, spec: &ProjectSpec) {
     }
 }
 
-/// The service one looks at first: one that is reached from outside, else the first.
+/// The project's main service: the first with published ports, or else the first.
 fn entrance(spec: &ProjectSpec) -> Option<&ServiceName> {
     let published = spec.services.iter().find(|(_, service)| !service.ports.is_empty());
     published.or_else(|| spec.services.iter().next()).map(|(name, _)| name)

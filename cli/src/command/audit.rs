@@ -11,10 +11,9 @@ use crate::output::table::{Cell, Table};
 use crate::session::Session;
 use crate::time::rfc3339;
 
-/// Records shown unless a number is asked for.
+/// The default for `--limit`.
 const LIMIT: u32 = 200;
 
-/// `ctl get audit`.
 pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure> {
     if args.watch {
         return Err(Failure::usage("the audit cannot be watched")

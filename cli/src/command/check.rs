@@ -1,6 +1,6 @@
-//! `ctl check`: a verdict for every key of a manifest, offline.
+//! `ctl check`: reports, offline, whether each key of a manifest is supported.
 //!
-//! Never talks to a server and never builds. What is judged is what `ctl apply` would send. Called by `lib.rs`.
+//! Checks what `ctl apply` would send, without contacting a server or building. Called by `lib.rs`.
 
 use anstyle::Style;
 use serde::Serialize;
@@ -15,25 +15,25 @@ use crate::output::json::{to_json, to_yaml};
 use crate::output::style::{BAD, BOLD, DIM, GOOD, MOVING, paint};
 use crate::session::Session;
 
-/// The stable form. Fields are added, never renamed or removed.
+/// The JSON and YAML output. Stable: fields may be added, but never renamed or removed.
 #[derive(Debug, Serialize)]
 struct Report<'c> {
     kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     project: Option<&'c str>,
-    /// Whether `ctl apply` would send it.
+    /// Whether the manifest passes ctl's own validation.
     applyable: bool,
     honoured: usize,
     translated: usize,
     refused: usize,
     items: Vec<Item<'c>>,
-    /// What is worth knowing of the manifest as a whole.
+    /// Notices that belong to no single key.
     remarks: Vec<Remark<'c>>,
 }
 
 #[derive(Debug, Serialize)]
 struct Item<'c> {
-    /// Its path; empty when something outside of the keys is wrong.
+    /// The key's path; empty for an error that belongs to no key.
     name: &'c str,
     state: &'static str,
     file: &'c str,
@@ -73,7 +73,7 @@ pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
     };
     session.terminal.print(&text)?;
     let exit = if checked.is_applyable() { Exit::Done } else { Exit::Refused };
-    // The process ends now: a hundred thousand keys need not be freed one by one.
+    // The process is about to exit, so skip freeing what may be 100,000 keys.
     std::mem::forget(checked);
     Ok(exit)
 }
@@ -100,7 +100,7 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport]) -> Report<'c> {
     }
 }
 
-/// A line per key: its place, so that editors find it, its verdict, its path; below it what is said.
+/// One line per key with `file:line:col`, verdict and path, followed by its messages.
 fn lines(checked: &CheckReport, shown: &[&KeyReport]) -> String {
     let places: Vec<String> = shown.iter().map(|key| place(key)).collect();
     let width = places.iter().map(|place| place.chars().count()).max().unwrap_or(0);

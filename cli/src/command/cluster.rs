@@ -1,7 +1,7 @@
-//! `ctl cluster init` and `ctl cluster join`: this host becomes the first of a cluster, or the next.
+//! `ctl cluster init` creates a cluster on this host; `ctl cluster join` adds this host to one.
 //!
-//! Only the line that the next host pastes goes to stdout. Doing it again starts what does not run, and puts this build in
-//! the place of another; containers run on.
+//! Only the join command goes to stdout. Running either again starts what is stopped and upgrades to this executable,
+//! while containers keep running.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -25,16 +25,14 @@ use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::token_text;
 
-/// A server and its agent are up within this, or something is wrong.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// How long a token for the next host holds.
 const TOKEN_VALID: Duration = Duration::from_secs(3_600);
 
 /// How a host's programs are run.
 enum Mode {
-    /// By the service manager.
+    /// As systemd units.
     Units,
-    /// As processes, with all they have below a directory of ours or where packages have it.
+    /// As plain processes, with these paths.
     Processes(Layout),
 }
 
@@ -150,8 +148,8 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
     Ok(Exit::Done)
 }
 
-/// The file that the agent reads the token from, if there is one: it stays, a fresh one in it is taken up. What came from
-/// standard input is kept beside the agent's data, for its owner alone.
+/// The token file to pass to the agent, which rereads it to pick up a new token. A token from standard input is saved
+/// in the agent's data directory with mode 0600.
 fn token_file(
     session: &Session,
     args: &ClusterJoinArgs,
@@ -172,7 +170,7 @@ fn token_file(
     }
 }
 
-/// The packaged program; brought by the installer beside this one where it is not there yet.
+/// Finds the `wherry` binary, and runs the installer if this is an unpacked tarball or the units are missing.
 fn installed() -> Result<PathBuf, Failure> {
     let program = processes::program()?;
     let is_unpacked = program.with_file_name("install").is_file();
@@ -192,7 +190,7 @@ fn tell(session: &mut Session, what: &str, begun: &StartedProgram, layout: &Layo
     session.terminal.say(&words);
 }
 
-/// Waits until a node of the server that the service manager runs is ready.
+/// Waits until the systemd-managed server at `socket` has a ready node.
 async fn wait_ready(socket: &Path) -> Result<(), Failure> {
     let end = tokio::time::Instant::now() + READY_WITHIN;
     loop {
@@ -208,15 +206,15 @@ async fn wait_ready(socket: &Path) -> Result<(), Failure> {
     }
 }
 
-/// This host's address towards others: that of the way out. Nothing is sent.
+/// The source address of this host's default route. Sends no packet.
 fn outward() -> Option<IpAddr> {
     let socket = UdpSocket::bind(("0.0.0.0", 0)).ok()?;
-    // An address of documentation: whatever the route to it is, is the way out.
+    // A reserved documentation address (RFC 5737), so the default route applies.
     socket.connect(("192.0.2.1", 9)).ok()?;
     Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
 }
 
-/// As it was called here: the next host unpacks the same tarball and has it in the same place.
+/// The program path for the join command, as it was typed here: the next host probably has the same layout.
 fn called(program: &Path) -> String {
     let word = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     match word.file_name() {

@@ -1,4 +1,4 @@
-//! `ctl completion`: prints the script that teaches a shell ctl's words. What it asks is answered by `complete`.
+//! `ctl completion`: prints a shell's completion script. The `complete` module answers the script's queries.
 
 use std::ffi::OsString;
 

@@ -1,6 +1,6 @@
-//! `ctl config`: the Compose file as it is understood, in canonical form, or a part of it line by line.
+//! `ctl config`: prints the resolved Compose file in canonical form, or lists parts of it.
 //!
-//! Never talks to a server, never prints what a secret holds. Called by `lib.rs`.
+//! Never contacts a server or prints the content of a secret. Called by `lib.rs`.
 
 use std::fmt::Write;
 
@@ -36,7 +36,7 @@ pub fn run(session: &mut Session, args: &ConfigArgs) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// The lines that were asked for instead of the file.
+/// The list selected by a flag such as `--services`; `None` to print the whole file.
 fn part(config: &Config, part: &ConfigPart) -> Option<Vec<String>> {
     let names = |section: &Map<String, Value>| section.keys().cloned().collect();
     if part.services {
@@ -56,7 +56,7 @@ fn part(config: &Config, part: &ConfigPart) -> Option<Vec<String>> {
     }
 }
 
-/// The image of each service; one that is only built is called `PROJECT-SERVICE`.
+/// Each service's image. With `build` but no `image`, the name is `PROJECT-SERVICE`.
 fn images(config: &Config) -> Vec<String> {
     let project = config.name.as_ref().map(ToString::to_string).unwrap_or_default();
     let image = |(name, service): (&String, &Value)| match service.get("image").and_then(Value::as_str) {

@@ -1,4 +1,4 @@
-//! `ctl context`: clusters on other hosts.
+//! `ctl context`: manages saved connections to remote clusters.
 
 use proto::join_token::TokenKind;
 use proto::peer::{OPERATORS_PORT, with_port};
@@ -29,7 +29,7 @@ pub async fn add(session: &mut Session, args: &ContextAddArgs) -> Result<Exit, F
     Ok(Exit::Done)
 }
 
-/// `ctl context use`.
+/// Implements `ctl context use`.
 pub fn choose(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     Contexts::of(&session.places).choose(name)?;
     session.terminal.say(&format!("ctl uses {name} from now on when no cluster is named"));

@@ -1,6 +1,6 @@
-//! `ctl delete`: remove a project or a service, and wait until nothing of it is left.
+//! `ctl delete`: removes a project or a service, and waits until it is gone.
 //!
-//! Asks only where somebody can answer. Named volumes stay unless asked.
+//! Asks for confirmation only on a terminal. Keeps named volumes unless `--volumes` is given.
 
 use std::io::BufRead;
 
@@ -118,7 +118,7 @@ pub fn say_kept(session: &mut Session, volumes: &[String]) {
     }
 }
 
-/// Yes, or nobody can be asked. `otherwise`: what is said after another answer.
+/// Asks for confirmation; true without asking if there is no terminal. Prints `otherwise` if the user declines.
 pub(super) fn confirm(session: &mut Session, question: &str, otherwise: &str) -> Result<bool, Failure> {
     if !session.terminal.can_ask {
         return Ok(true);

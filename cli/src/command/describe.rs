@@ -1,4 +1,4 @@
-//! `ctl describe`: one thing in full, with its parts and its latest events.
+//! `ctl describe`: the details of one object, with its parts and recent events.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::output::views::{self, bytes, cores, health_word, phase_word, task_nam
 use crate::session::Session;
 use crate::time::{age_since, rfc3339};
 
-/// Events looked through, and shown.
+/// Events to fetch, before they are filtered for the described object.
 const EVENTS_READ: u32 = 1_000;
 const EVENTS_SHOWN: usize = 10;
 
@@ -40,7 +40,7 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
     Ok(Exit::Done)
 }
 
-/// Fields, then tables.
+/// The output of `describe`: key-value fields followed by tables.
 #[derive(Debug, Default)]
 struct Page {
     fields: Vec<(&'static str, String)>,
@@ -258,7 +258,7 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     Ok(page)
 }
 
-/// Its labels, and which of them an operator gave it.
+/// The node's labels, marking those set by an operator.
 fn labels(node: &v1::Node) -> Vec<String> {
     let own = |key: &str| node.info.as_ref()?.labels.get(key);
     let told = |(key, value): (&str, &str)| {
@@ -272,7 +272,7 @@ fn labels(node: &v1::Node) -> Vec<String> {
     views::labels(node).into_iter().map(told).collect()
 }
 
-/// An agent that joined before its engine answered does not know it.
+/// The node's Docker version, which is unknown until the agent has reached Docker.
 fn engine(info: &v1::NodeInfo) -> &str {
     if info.engine_version.is_empty() { "of unknown version" } else { &info.engine_version }
 }

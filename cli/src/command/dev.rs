@@ -1,6 +1,6 @@
-//! `ctl dev`: a cluster of one node on this machine, in this process or in the background; `ctl dev down` removes it.
+//! `ctl dev`: runs a one-node cluster in this process or in the background. `ctl dev down` removes it.
 //!
-//! Reads like a table of contents; directory, lock, checks and processes are in `dev/`.
+//! The directory, lock, preflight checks and process handling are in `dev/`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -37,7 +37,7 @@ const OPTIONS: ApplyOptions = ApplyOptions {
     cluster_since_unix_ms: None,
 };
 const DOWN_TIMEOUT: Duration = Duration::from_secs(120);
-/// Before a project that was deleted is looked for again.
+/// While following logs: how often to check whether a deleted project is back.
 const PROJECT_POLL: Duration = Duration::from_millis(500);
 const VOLUME_POLL: Duration = Duration::from_millis(50);
 
@@ -58,7 +58,7 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
     if args.foreground_daemon {
         return serve(&home, config).await;
     }
-    // A manifest with problems is told before anything is made.
+    // Report manifest errors before creating anything.
     let loaded = manifest(session, args)?;
     root()?;
     if args.upgrade {
@@ -88,8 +88,8 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
     foreground(session, &home, config, loaded).await
 }
 
-/// Ends another build that runs the cluster in the background, so that this one takes its place. Containers run on, and
-/// are adopted; names and published ports are away until then.
+/// Stops a background cluster that runs another executable, so that this one can take over. Containers keep running;
+/// DNS and published ports are down in between.
 async fn upgrade(session: &mut Session, home: &Home, config: &DevConfig) -> Result<(), Failure> {
     let Some(id) = home.holder() else { return Ok(()) };
     let name = &config.name;
@@ -111,7 +111,7 @@ fn config(session: &Session, place: &DevPlace, range: Option<String>) -> Result<
     let name = place.name.clone().or_else(|| session.target.cluster.clone()).unwrap_or_else(|| DEFAULT_DEV.to_owned());
     paths::check_name(&name)?;
     let dir = session.places.dev_dir(&name);
-    // An empty DOCKER_HOST is none, as for docker itself.
+    // An empty DOCKER_HOST counts as unset, as for the Docker CLI.
     let docker = if place.docker.is_empty() { checks::DOCKER_DEFAULT.to_owned() } else { place.docker.clone() };
     Ok(DevConfig { name, dir, range, docker, labels: BTreeMap::new(), allow: BTreeSet::new() })
 }
@@ -132,7 +132,7 @@ async fn say_started(session: &mut Session, client: &Client) -> Result<(), Failu
     Ok(())
 }
 
-/// With a cluster in another process: apply, and follow unless detached. `cluster_since_unix_ms`: its start, if just now.
+/// Applies to a cluster in another process, then follows logs unless detached.
 async fn beside(
     session: &mut Session,
     client: &Client,
@@ -158,7 +158,7 @@ async fn beside(
     }
 }
 
-/// The cluster in this process, until Ctrl-C.
+/// Runs the cluster in this process until Ctrl-C.
 async fn foreground(
     session: &mut Session,
     home: &Home,
@@ -171,7 +171,7 @@ async fn foreground(
     session.terminal.say(&format!("starting dev cluster {}", paint(BOLD, &config.name)));
     let started = now_ms();
     let cluster = cluster::start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
-    // Ctrl-C is looked at first: it ends the cluster, not only the waiting within `live`.
+    // Poll the signal first, so that Ctrl-C stops the cluster and not just a wait inside `live`.
     let lived = tokio::select! {
         biased;
         () = end.next() => Ok(Exit::Interrupted),
@@ -189,7 +189,7 @@ async fn foreground(
         ended = again => return ended,
     }
     drop(lock);
-    // Ctrl-C is how one leaves: that is no failure.
+    // Ctrl-C is the normal way to quit, so exit with 0.
     Ok(if exit == Exit::Interrupted { Exit::Done } else { exit })
 }
 
@@ -201,13 +201,13 @@ async fn stop(session: &mut Session, cluster: Cluster, name: &str) -> Result<(),
     Ok(())
 }
 
-/// The command that leads to this cluster again: `ctl dev down --name b`.
+/// Formats a `ctl dev` command for this cluster, such as `ctl dev down --name b`.
 fn dev_line(words: &str, name: &str) -> String {
     let named = if name == DEFAULT_DEV { String::new() } else { format!(" --name {name}") };
     format!("ctl dev{words}{named}")
 }
 
-/// Applies and follows. Only an unreachable cluster ends it: a project that does not run can be mended and applied again.
+/// Applies the manifest and follows logs. Continues after a failed apply, so that the user can fix it and reapply.
 async fn live(
     session: &mut Session,
     home: &Home,
@@ -228,7 +228,7 @@ async fn live(
     let (project, since) = (loaded.spec.name.to_string(), now_ms());
     let asked = ApplyOptions { after: After::Follow, cluster_since_unix_ms: Some(started_unix_ms), ..OPTIONS };
     match apply::send(session, &client, loaded, asked).await {
-        // The signal that ended the waiting ends the cluster too, by the caller.
+        // The caller receives the same signal and stops the cluster.
         Ok(Exit::Interrupted) => return std::future::pending().await,
         Ok(_) => {}
         Err(failure) => crate::report(&mut session.terminal, &failure),
@@ -237,7 +237,7 @@ async fn live(
     follow(session, &client, &project, since).await
 }
 
-/// Prints what all services of a project write since `since_unix_ms`, also those that come later.
+/// Follows the logs of all services of a project since `since_unix_ms`, including services added later.
 async fn follow(session: &mut Session, client: &Client, project: &str, since_unix_ms: u64) -> Result<(), Failure> {
     let target = v1::LogTarget { project: project.to_owned(), ..v1::LogTarget::default() };
     let query = v1::LogQuery { follow: true, tail: None, since_unix_ms: Some(since_unix_ms), batched: true };
@@ -249,14 +249,14 @@ async fn follow(session: &mut Session, client: &Client, project: &str, since_uni
                 let problems = printer.print(&mut session.terminal, &lines)?;
                 problems.iter().for_each(|problem| problem.say(&mut session.terminal));
             }
-            // It was deleted, and may be applied again.
+            // The project was deleted, but may be applied again.
             Ok(None) | Err(CallError::NotFound { .. }) => tokio::time::sleep(PROJECT_POLL).await,
             Err(problem) => return Err(problem.into()),
         }
     }
 }
 
-/// The process in the background: the cluster, until SIGTERM. Containers outlive it.
+/// The background process: runs the cluster until SIGTERM. Containers keep running afterwards.
 async fn serve(home: &Home, config: DevConfig) -> Result<Exit, Failure> {
     daemon::leave_terminal()?;
     root()?;
@@ -282,7 +282,7 @@ fn start_failed(config: &DevConfig, error: &anyhow::Error) -> Failure {
     ))
 }
 
-/// SIGINT, SIGTERM, SIGHUP: whichever asks us to end.
+/// The shutdown signals: SIGINT, SIGTERM and SIGHUP.
 #[derive(Debug)]
 struct EndSignals([Signal; 3]);
 
@@ -321,7 +321,7 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
     }
     root()?;
     config.docker = home.docker().unwrap_or(config.docker);
-    // One that was killed is started again, so that all it made can be removed in order.
+    // A cluster that is not running is started first, so that it can remove its resources in order.
     let running = if home.holder().is_some() { daemon::ready_unless_gone(&home, &config).await? } else { None };
     let (client, ours) = match running {
         Some(client) => (client, None),
@@ -391,12 +391,12 @@ async fn delete_all(session: &mut Session, client: &Client, volumes: bool) -> Re
     Ok(client.snapshot("", 0).await?.volumes)
 }
 
-/// Removes the volumes of projects that were deleted earlier, without them.
+/// Removes the volumes left over from projects that were deleted earlier.
 async fn delete_kept(client: &Client) -> Result<(), Failure> {
     let kept = client.snapshot("", 0).await?.volumes;
     let projects: BTreeSet<&str> = kept.iter().map(|v| v.project.as_str()).collect();
     for project in projects {
-        // Those that were there before us are not ours to remove: nothing else of that project is there.
+        // This fails if the project has only external volumes left, which are not ours to remove.
         let _ = client.delete_project(project, true).await;
     }
     let end = tokio::time::Instant::now() + DOWN_TIMEOUT;

@@ -1,6 +1,6 @@
-//! `ctl dns lookup`: asks a node's resolver with a real packet, as a container would, and prints what it answers.
+//! `ctl dns lookup`: sends a real query to a node's DNS server and prints the answer.
 //!
-//! The name is completed here, as a container's search domain does there.
+//! ctl expands short names itself, as a container's search domains would.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -77,7 +77,7 @@ fn record_type(kind: RecordKind) -> RecordType {
     }
 }
 
-/// The full name, with its last dot: `web` and `web.shop` become names of the cluster's zone, `example.com` does not.
+/// The fully qualified name: `web` and `web.shop` get the cluster's zone appended, `example.com` does not.
 fn complete(text: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<String, Failure> {
     let text = dotted(&text.to_lowercase());
     if text.ends_with('.') {
@@ -108,8 +108,7 @@ fn complete(text: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<String
     }
 }
 
-/// Names as the other commands take them, `shop/web.1`, in the resolver's order: `1.web.shop`. No such name is one of DNS:
-/// there is no top-level domain of digits.
+/// Converts ctl's `shop/web.1` to DNS order, `1.web.shop`. Unambiguous, since no top-level domain is numeric.
 fn dotted(text: &str) -> String {
     let (project, rest) = text.split_once('/').map_or((None, text), |(project, rest)| (Some(project), rest));
     let is_slot = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_digit());
@@ -230,7 +229,7 @@ fn absent(kind: RecordType) -> &'static str {
     }
 }
 
-/// The word resolvers print for a response code.
+/// The conventional name of a response code, with an explanation.
 fn rcode(code: ResponseCode) -> String {
     match code {
         ResponseCode::NoError => "NOERROR".to_owned(),

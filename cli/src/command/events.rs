@@ -1,6 +1,6 @@
-//! `ctl events` and `ctl get events`: what happened, once or as it happens.
+//! `ctl events` and `ctl get events`: lists or watches cluster events.
 //!
-//! Each event is shown once and in order, over reconnections; what was missed is said. Never changes anything.
+//! Each event is shown once and in order, even across reconnects. Missed events are reported.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use crate::output::style::{BAD, paint};
 use crate::output::views;
 use crate::session::Session;
 
-/// Events shown at first unless a span of time or a number is asked for.
+/// Past events shown when neither `--since` nor `--tail` is given.
 const TAIL: u32 = 200;
-/// Events looked through for a project that is gone.
+/// Events searched for traces of a deleted project.
 const EVENTS_READ: u32 = 1_000;
 const WATCHING: &str = "watching events";
 const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
@@ -42,7 +42,7 @@ pub async fn run(session: &mut Session, args: &EventsArgs) -> Result<Exit, Failu
     if args.watch { follow(session, &client, request, args).await } else { list(session, &client, request, args).await }
 }
 
-/// A project that is gone has events too; one that never was is a mistake.
+/// Fails unless the project exists or still has events, as a deleted one may.
 async fn has_project(client: &Client, project: &str) -> Result<(), Failure> {
     let all = client.snapshot("", EVENTS_READ).await?;
     let has_events = all.events.iter().any(|e| e.subject.split(['/', '.']).next() == Some(project));
@@ -111,7 +111,7 @@ async fn follow(
     }
 }
 
-/// Tells what one stream brings; returns why it ended. `request` is then the one that goes on behind it.
+/// Prints one stream's events and returns why it ended. Updates `request` to resume after the last event.
 async fn tell(
     session: &mut Session,
     client: &Client,
@@ -137,7 +137,7 @@ async fn tell(
             let text = line(event, args.output.format, session.terminal.width.is_some());
             session.terminal.print(&text)?;
         }
-        // What is old was chosen by the first request; a later one goes on behind it.
+        // `tail` and `since` apply to the first request only; a reconnect resumes after the last event.
         *request = v1::WatchEventsRequest { after: Some(batch.last), tail: None, since_unix_ms: 0, ..request.clone() };
     }
 }

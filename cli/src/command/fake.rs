@@ -1,6 +1,4 @@
-//! A Control server that answers what a test told it to, on a unix socket; and short ways to write snapshots.
-//!
-//! Never decides: it has no engine. Used by this room's tests only.
+//! A scripted fake of the Control API on a unix socket, and snapshot builders, for the tests of `command`.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -19,45 +17,41 @@ use crate::output::{Buffer, Terminal};
 use crate::paths::Places;
 use crate::session::Session;
 
-/// What the server does and has seen.
+/// The fake server's canned responses and recorded requests.
 #[derive(Debug, Default)]
 pub struct Script {
-    /// Statuses given to the next changes before they are accepted.
+    /// Errors to return for the next writes, one each.
     pub refusals: VecDeque<Status>,
     pub applied: v1::ApplyProjectResponse,
-    /// The snapshot that an accepted change brings about.
+    /// The snapshot to publish once a write is accepted.
     pub afterwards: Option<v1::Snapshot>,
     /// Applied projects, with their request ids.
     pub applies: Vec<(v1::RequestId, v1::ProjectSpec)>,
-    /// Whether each of them asked to prune.
+    /// The `prune` flag of each apply.
     pub prunes: Vec<bool>,
-    /// The release each of them expected.
+    /// The `expected_release` of each apply.
     pub expected: Vec<Option<u64>>,
     pub scales: Vec<v1::ScaleServiceRequest>,
     pub deletes: Vec<v1::DeleteProjectRequest>,
-    /// What was done to rollouts.
+    /// Recorded pause, resume and undo requests.
     pub steered: Vec<v1::SteerRolloutRequest>,
     pub releases: Vec<v1::Release>,
-    /// What was asked of events.
     pub watches: Vec<v1::WatchEventsRequest>,
-    /// What each stream of events brings before it ends.
+    /// The items to send on each successive event stream.
     pub streams: VecDeque<Vec<Result<v1::EventBatch, Status>>>,
     pub logs: Vec<v1::LogChunk>,
-    /// The answer to `Why`, instead of a made-up one.
+    /// Overrides the default response to `Why`.
     pub why: Option<v1::WhyResponse>,
     pub planned: v1::PlanProjectResponse,
-    /// What `GetVersion` says of being a dev cluster.
+    /// The `dev` flag in the response to `GetVersion`.
     pub dev: bool,
-    /// Tokens that were asked for.
     pub tokens_asked: Vec<v1::CreateTokenRequest>,
-    /// What the audit was asked for.
     pub audit: Vec<v1::GetAuditRequest>,
-    /// What each look at a rotation of the sealing key tells; the last one stays.
+    /// Successive responses about key rotation; the last one repeats.
     pub rotation: VecDeque<v1::RotateSealingKeyResponse>,
     /// The numbers of the rotations that were asked for.
     pub rotated: Vec<u64>,
     pub labelled: Vec<v1::LabelNodeRequest>,
-    /// Nodes that were to be removed.
     pub removed: Vec<String>,
     pub revoked: Vec<v1::RevokeIdentityRequest>,
 }
@@ -68,7 +62,7 @@ pub struct Fake {
     pub snapshots: watch::Sender<v1::Snapshot>,
 }
 
-/// A running server, a session that talks to it, and what the session writes.
+/// A test fixture: the fake server, a session connected to it, and the captured output.
 pub struct World {
     pub fake: Fake,
     pub session: Session,
@@ -78,7 +72,6 @@ pub struct World {
 }
 
 impl World {
-    /// A server with this snapshot.
     pub fn new(snapshot: v1::Snapshot) -> World {
         let dir = tempfile::tempdir().expect("temporary directory");
         let socket = dir.path().join("api.sock");
@@ -107,7 +100,6 @@ impl World {
     }
 }
 
-/// A session in that directory.
 pub fn session(dir: PathBuf, socket: Option<PathBuf>) -> (Session, Buffer, Buffer) {
     let (terminal, out, err) = Terminal::buffered();
     let places =
@@ -407,7 +399,7 @@ impl control_server::Control for Fake {
     }
 }
 
-/// A status that refuses, with its trailer.
+/// An `InvalidArgument` status with one field error in its trailer.
 pub fn refusal(field: &str, message: &str, hint: &str) -> Status {
     let problem = v1::FieldProblem { field: field.into(), message: message.into(), hint: hint.into() };
     let bytes = v1::Refusal { problems: vec![problem] }.encode_to_vec();
@@ -416,7 +408,7 @@ pub fn refusal(field: &str, message: &str, hint: &str) -> Status {
     status
 }
 
-/// The moment of all snapshots here.
+/// The timestamp of all test snapshots.
 pub const NOW: u64 = 1_700_000_100_000;
 
 pub fn key(name: &str) -> Option<v1::ServiceKey> {
@@ -424,7 +416,6 @@ pub fn key(name: &str) -> Option<v1::ServiceKey> {
     Some(v1::ServiceKey { project: project.into(), service: service.into() })
 }
 
-/// `service("shop/web", "running", 2, 2)`: replicas, ready.
 pub fn service(name: &str, state: &str, replicas: u32, ready: u32) -> v1::Service {
     v1::Service {
         key: key(name),
@@ -440,7 +431,7 @@ pub fn service(name: &str, state: &str, replicas: u32, ready: u32) -> v1::Servic
     }
 }
 
-/// `task(11, "shop/web.1", "ready")`: it has run for 80 s.
+/// A task that has run for 80 s, such as `task(11, "shop/web.1", "ready")`.
 pub fn task(id: u64, name: &str, state: &str) -> v1::Task {
     let (of, slot) = name.split_once('.').expect("PROJECT/SERVICE.SLOT");
     let status = v1::TaskStatus {

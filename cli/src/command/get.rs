@@ -1,4 +1,4 @@
-//! `ctl get` and `ctl ps`: what there is, as a table, JSON, YAML or names; once, or whenever it changes.
+//! `ctl get` and `ctl ps`: list or watch objects, as a table, JSON, YAML or names.
 
 use proto::v1;
 
@@ -36,7 +36,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
         };
         return Err(Failure::usage(of).hint("remove it: this list shows only what exists now"));
     }
-    // A list is of all projects unless one is named; a name alone is looked for in the directory's.
+    // Lists cover all projects unless `-p` is given. A bare name is looked up in the working directory's project.
     let here = args.name.is_some().then(|| manifest_loader::scope(session, &args.scope)).and_then(|scope| scope.here);
     let scope = Scope { asked: args.scope.project.clone(), here };
     let selection = Selection { kind: args.kind, name: args.name.clone(), scope };
@@ -46,7 +46,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
 pub async fn ps(session: &mut Session, args: &PsArgs) -> Result<Exit, Failure> {
     let mut scope = if args.all { Scope::default() } else { manifest_loader::scope(session, &args.scope) };
     if args.name.is_none() && args.scope.project.is_none() {
-        // The directory's project, unless it does not run: then all.
+        // Default to the working directory's project if the cluster has it, otherwise to all projects.
         let client = session.client().await?;
         let here = scope.here.take();
         let snapshot = read(&client, args.stale).await?;
@@ -98,7 +98,7 @@ async fn follow(
             snapshot = watch.next() => snapshot?,
             _ = tokio::signal::ctrl_c() => return Ok(Exit::Done),
         };
-        // While watching, what is named may come and go.
+        // While watching, the named object may be absent for a time; that is not an error.
         let shown = select(selection, snapshot).unwrap_or_default();
         let text = render(selection, &shown, output, session.terminal.width);
         if text == before {
@@ -141,7 +141,7 @@ fn kind_word(kind: Kind) -> &'static str {
     }
 }
 
-/// The part of the snapshot that was asked for. A name that is not there is a failure.
+/// Filters the snapshot to the selection. Fails if a named object does not exist.
 fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snapshot, Failure> {
     if let Some(project) = &selection.scope.asked {
         narrow_to_project(project, &mut snapshot)?;
@@ -176,7 +176,7 @@ fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snaps
             exists("volume", &short, snapshot.volumes.is_empty(), &known)?;
         }
         Kind::Events => snapshot.events.retain(|e| about(&e.subject, name)),
-        // Not of a snapshot: `audit` lists it.
+        // Audit records are not in snapshots; the `audit` module lists them.
         Kind::Audit => {}
         Kind::All => return Err(Failure::usage("`get all` takes no name").hint("narrow it with -p PROJECT")),
     }
@@ -198,7 +198,7 @@ fn exists(kind: &str, name: &str, empty: bool, known: &[String]) -> Result<(), F
     Err(name::suggest(name::not_found(kind, name), name, known.iter().map(String::as_str), &list))
 }
 
-/// Is an event's subject the thing or a part of it?
+/// Whether an event's subject is `name` or one of its services or slots.
 fn about(subject: &str, name: &str) -> bool {
     let parts =
         |text: &str| text.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '.']));

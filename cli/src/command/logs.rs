@@ -1,6 +1,6 @@
-//! `ctl logs`: what containers write, whole lines in the order of their times, told apart by a coloured prefix.
+//! `ctl logs`: prints container logs in timestamp order, with a coloured prefix per container.
 //!
-//! Also followed by `dev`. What is missing is said, and told by the exit code.
+//! Missing output is reported and affects the exit code. `dev` uses the same printer.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -57,7 +57,7 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
         match lines {
             Ok(Some(lines)) => {
                 let problems = printer.print(&mut session.terminal, &lines)?;
-                // At the end it is seen, behind all that was written; while following there is no end.
+                // Report problems after the output, where they are noticed, or immediately when following.
                 if args.follow {
                     problems.iter().for_each(|problem| problem.say(&mut session.terminal));
                 } else {
@@ -77,7 +77,7 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
     conclude(session, missing)
 }
 
-/// Says what is missing. It is a failure unless it only has not begun yet.
+/// Reports missing logs. That is an error, unless the container has simply not started yet.
 fn conclude(session: &mut Session, missing: Vec<Problem>) -> Result<Exit, Failure> {
     let (failures, notes): (Vec<Problem>, Vec<Problem>) = missing.into_iter().partition(|problem| problem.is_failure);
     notes.iter().for_each(|note| note.say(&mut session.terminal));
@@ -88,7 +88,7 @@ fn conclude(session: &mut Session, missing: Vec<Problem>) -> Result<Exit, Failur
         .hint(format!("{ctl} why {}", first.source)))
 }
 
-/// What names mean: services and slots, else projects; without names the project that is meant.
+/// Resolves each name as a service or slot, or else as a project. Without names, selects the current project.
 fn targets(names: &[String], scope: &Scope, snapshot: &v1::Snapshot) -> Result<Vec<v1::LogTarget>, Failure> {
     let whole = |project: &str| v1::LogTarget { project: project.to_owned(), ..v1::LogTarget::default() };
     if let (true, Some(project)) = (names.is_empty(), scope.project()) {
@@ -102,7 +102,7 @@ fn targets(names: &[String], scope: &Scope, snapshot: &v1::Snapshot) -> Result<V
     names.iter().map(target).collect()
 }
 
-/// How many containers there are of them.
+/// The number of tasks that match `targets`.
 fn containers(targets: &[v1::LogTarget], snapshot: &v1::Snapshot) -> usize {
     let is_meant = |task: &&v1::Task| {
         let key = task.service.clone().unwrap_or_default();
@@ -135,7 +135,6 @@ impl Problem {
         Some(Problem { source: lines.source.clone(), text, is_failure: lines.failure })
     }
 
-    /// On stderr, at once.
     pub fn say(&self, terminal: &mut Terminal) {
         terminal.say(&paint(DIM, &self.text));
     }
@@ -143,18 +142,18 @@ impl Problem {
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LogFormat {
-    /// Each begins with its container's name.
+    /// Start each line with its container's name.
     pub prefixed: bool,
     pub timestamps: bool,
     pub plain: bool,
 }
 
-/// Prints lines, of which long ones come in parts.
+/// Prints log lines, reassembling long ones that arrive in parts.
 #[derive(Debug)]
 pub struct Printer {
     format: LogFormat,
     width: usize,
-    /// Each container's name and colour. An earlier server tells no tasks.
+    /// Each container's prefix and colour, by source and task id. Older servers send no task id.
     names: BTreeMap<(String, u64), (String, Style)>,
     partial: BTreeMap<(String, u64, bool), (u64, Vec<u8>)>,
 }
@@ -166,7 +165,7 @@ impl Printer {
         Printer { format, width: 0, names: BTreeMap::new(), partial: BTreeMap::new() }
     }
 
-    /// Prints the lines that are whole by now; returns what is said beside them.
+    /// Prints the complete lines and returns any problems reported with them.
     pub fn print(&mut self, terminal: &mut Terminal, all: &[v1::LogLines]) -> Result<Vec<Problem>, Failure> {
         let mut text = String::new();
         for lines in all.iter().filter(|lines| lines.problem.is_empty()) {
@@ -181,7 +180,7 @@ impl Printer {
         Ok(all.iter().filter_map(Problem::of).collect())
     }
 
-    /// Prints what is left without a line end.
+    /// Flushes partial lines.
     pub fn finish(&mut self, terminal: &mut Terminal) -> Result<(), Failure> {
         let mut text = String::new();
         for ((source, task, _), (at_unix_ns, bytes)) in std::mem::take(&mut self.partial) {
@@ -228,8 +227,7 @@ impl Printer {
         text.push('\n');
     }
 
-    /// What stands before each line of a container: `web.1 | `. The first one of a slot is called by the slot, a later one also
-    /// by its task, as `ctl ps -o wide` lists it.
+    /// A container's line prefix, such as `web.1 | `. Later containers of the same slot also get their task id.
     fn prefix(&mut self, lines: &v1::LogLines) -> String {
         if !self.format.prefixed {
             return String::new();

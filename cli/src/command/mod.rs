@@ -1,4 +1,4 @@
-//! The verbs, one file each. Each takes the session and its arguments and returns an exit code or a failure.
+//! One module per command. Each takes the session and its arguments, and returns an exit code or a failure.
 
 pub mod apply;
 pub mod audit;

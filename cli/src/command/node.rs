@@ -1,4 +1,4 @@
-//! `ctl node`: what is done to a node as a whole.
+//! `ctl node`: label, revoke or remove a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     Ok(Exit::Done)
 }
 
-/// A node that was removed, as JSON and YAML.
+/// The JSON and YAML output of `ctl node remove`.
 #[derive(Debug, Serialize)]
 struct Removed<'a> {
     kind: &'static str,
@@ -83,7 +83,7 @@ pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, 
     }
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
-    // Nothing is changed before all of them are known.
+    // Resolve all node names before changing any.
     let names = std::iter::once(&args.node).chain(more);
     let nodes = names.map(|name| thing::node(name, &snapshot)).collect::<Result<Vec<&v1::Node>, Failure>>()?;
     for node in nodes {
@@ -99,12 +99,11 @@ pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, 
     Ok(Exit::Done)
 }
 
-/// A word before the labels, such as `beta` in `alpha beta disk=ssd`: no label and none that goes.
+/// Whether an argument is a node name, like `beta` in `alpha beta disk=ssd`, and not `KEY=VALUE` or `KEY-`.
 fn names_node(word: &str) -> bool {
     !word.contains('=') && !word.ends_with('-')
 }
 
-/// What is asked of a node's labels.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct LabelChanges {
     set: BTreeMap<String, String>,
@@ -114,7 +113,7 @@ struct LabelChanges {
 // === impl LabelChanges ===
 
 impl LabelChanges {
-    /// Of the words on the line: `KEY=VALUE` sets, `KEY-` removes.
+    /// Parses label arguments: `KEY=VALUE` sets, `KEY-` removes.
     fn parse(words: &[String]) -> Result<LabelChanges, Failure> {
         const FORM: &str =
             "KEY=VALUE sets a label, KEY- removes one; write it such as `ctl node label alpha disk=ssd rack-`";
@@ -143,7 +142,7 @@ impl LabelChanges {
         if words.is_empty() { Err(Failure::usage("no label is given").hint(FORM)) } else { Ok(asked) }
     }
 
-    /// What becomes of each label of a node as it was before.
+    /// One line per label that describes the change, given the node's previous state.
     fn told(&self, node: &v1::Node) -> Vec<String> {
         let own = |key: &String| node.info.as_ref()?.labels.get(key);
         let set = self.set.iter().map(|(key, value)| match (node.labels.get(key), own(key)) {

@@ -1,4 +1,4 @@
-//! `ctl operator`: who operates the cluster from other hosts.
+//! `ctl operator`: list and revoke the users who have remote access.
 
 use proto::v1;
 use serde::Serialize;

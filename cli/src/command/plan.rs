@@ -1,6 +1,6 @@
-//! `ctl plan`: what applying a Compose file would do, told before it is done.
+//! `ctl plan`: shows what applying a Compose file would do.
 //!
-//! Changes nothing, and any server answers. The decisions are the server's own on a copy of its state; this lays them out.
+//! Changes nothing, and any server can answer. The server simulates the apply on a copy of its state.
 
 use proto::spec::ProjectSpec;
 use proto::v1;
@@ -53,7 +53,7 @@ fn show(
     Ok(session.terminal.print(&text)?)
 }
 
-/// The command that does it, refused if somebody else was faster.
+/// Suggests the matching `ctl apply`, with `--expect-release` to guard against concurrent changes.
 fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     let mut words = vec![session.ctl(), "apply".to_owned()];
     words.extend(args.manifest.file.iter().map(|file| format!("-f {}", file.display())));

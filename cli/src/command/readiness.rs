@@ -1,7 +1,7 @@
-//! Is what was asked running yet? A judgement over snapshots: wait, done, or failed with the reason.
+//! Decides from cluster snapshots whether a change is still in progress, done or failed.
 //!
-//! Pure: snapshots and elapsed milliseconds in, a verdict out. Remembers only since when it has seen what, so that a
-//! passing trouble is not taken for a lasting one. Called by `wait`.
+//! Pure: takes snapshots and elapsed time. Tracks how long each problem has lasted, so that transient ones are not
+//! reported as failures. Called by `wait`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,40 +10,39 @@ use proto::v1;
 use crate::output::progress::Line;
 use crate::output::views::{port_problem, task_name};
 
-/// A task without a health check must have run so long, in milliseconds, before it counts as running.
+/// How long a task without a health check must run before it counts as up.
 pub const SETTLE_MS: u64 = 1_000;
-/// One that failed just before, and has no check, must have run so long, in milliseconds: its next end is told late on a
-/// busy host.
+/// Replaces `SETTLE_MS` for a task that failed recently: a busy host reports the next crash late.
 pub const SETTLE_FAILED_MS: u64 = 5_000;
-/// What runs once, and is no server, is waited for so long, in milliseconds: how it ends is what one wants to know.
+/// How long to wait for a one-off job to exit, so that its result can be reported.
 pub const ONCE_MS: u64 = 60_000;
-/// What the cluster's last run called ready is believed after so long, in milliseconds: agents have looked by then.
+/// After a cluster restart, how long until a stored `ready` is trusted. Agents have rechecked it by then.
 pub const ADOPT_MS: u64 = 2_500;
-/// A trouble that may pass is believed after so long, in milliseconds.
+/// How long a possibly transient problem must last before it counts as a failure.
 pub const PATIENCE_MS: u64 = 3_000;
-/// While others are still starting a crash loop may be theirs to end: so long, in milliseconds.
+/// How long a crash loop is tolerated while other services, which it may need, are still starting.
 pub const PATIENCE_CRASH_MS: u64 = 15_000;
-/// Without any usable node, in milliseconds: agents reconnect within this.
+/// How long to tolerate having no ready node; agents reconnect within this time.
 pub const PATIENCE_NODES_MS: u64 = 10_000;
-/// For the last words of a container that failed, in milliseconds.
+/// How long to wait for a failed container's last log lines.
 pub const LAST_WORDS_MS: u64 = 1_500;
-/// Failures in a row that are a crash loop.
+/// Consecutive failures that count as a crash loop.
 pub const CRASHES: u32 = 3;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WaitGoal {
     pub project: String,
-    /// The revision of the change: earlier snapshots say nothing.
+    /// The revision of the change. Older snapshots are ignored.
     pub revision: u64,
     /// The release that was applied; absent when none was.
     pub release: Option<u64>,
     /// Services that must run, with their replicas.
     pub services: BTreeMap<String, u32>,
-    /// Those among them that run once and do something that ends.
+    /// The services that are one-off jobs.
     pub once: BTreeSet<String>,
     /// Services that must be gone.
     pub removed: BTreeSet<String>,
-    /// When the cluster itself was started, if just now: what began before is known from its last run only.
+    /// The cluster's start time, if it has just started. The status of older tasks may be stale.
     pub cluster_since_unix_ms: Option<u64>,
 }
 
@@ -51,31 +50,31 @@ pub struct WaitGoal {
 pub enum Verdict {
     Wait,
     Done,
-    /// It will not run without help.
+    /// The change will not succeed without intervention.
     Failed(Vec<Trouble>),
-    /// The change failed and was taken back; the earlier release runs again.
+    /// The change failed, and the previous release is running again.
     RolledBack(Rollback),
     /// Somebody applied a later release, or deleted the project.
     Superseded(String),
 }
 
-/// A release that was taken back.
+/// A release that was rolled back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rollback {
     pub release: u64,
-    /// The one that runs again.
+    /// The release that was restored.
     pub to: u64,
-    /// What failed: the service whose failure took everything back, and why.
+    /// The failure that triggered the rollback.
     pub trouble: Trouble,
 }
 
-/// Why something does not run.
+/// Why a service or task is not running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trouble {
-    /// What: `shop/web.1`, `shop/web`, or empty for the cluster as a whole.
+    /// `shop/web.1`, `shop/web`, or empty for the whole cluster.
     pub subject: String,
     pub reason: String,
-    /// The container's last words.
+    /// The container's last log lines.
     pub log: Vec<String>,
     /// Containers of the earlier generation that are ready.
     pub old_ready: usize,
@@ -93,7 +92,7 @@ enum Kind {
     Nodes,
 }
 
-/// The judgement with its memory.
+/// Evaluates successive snapshots against a `WaitGoal`.
 #[derive(Debug)]
 pub struct Judge {
     goal: WaitGoal,
@@ -105,18 +104,17 @@ pub struct Judge {
 // === impl Judge ===
 
 impl Judge {
-    /// A judge of this goal.
     pub fn new(goal: WaitGoal) -> Judge {
         Judge { goal, troubles_since: BTreeMap::new(), ready_since: BTreeMap::new(), taken_since: None }
     }
 
-    /// The verdict on a snapshot, `now_ms` after the waiting began.
+    /// Evaluates a snapshot. `now_ms`: the time since the wait began.
     pub fn judge(&mut self, snapshot: &v1::Snapshot, now_ms: u64) -> Verdict {
         if snapshot.revision < self.goal.revision {
             return Verdict::Wait;
         }
         match self.taken_back(snapshot) {
-            // What the failed container wrote comes a moment after its end.
+            // The failed container's log arrives shortly after its exit, so wait for it.
             Some(Verdict::RolledBack(taken)) if taken.trouble.log.is_empty() => {
                 let since = *self.taken_since.get_or_insert(now_ms);
                 let told = now_ms.saturating_sub(since) >= LAST_WORDS_MS;
@@ -153,7 +151,7 @@ impl Judge {
             let tasks = self.tasks(snapshot, name).count();
             let service = self.service(snapshot, name);
             let gone = service.is_none() && tasks == 0;
-            // One with a task on a lost node says what it waits for.
+            // If a lost node blocks the removal, show that as the reason.
             let waits_for = service.map(|s| s.reason.as_str()).filter(|reason| reason.starts_with("waits for node"));
             let mut removed = match waits_for {
                 Some(reason) => line(name, "waiting", String::new(), reason),
@@ -175,7 +173,7 @@ impl Judge {
         Line { settled, ..line(name, &service.state, count, reason) }
     }
 
-    /// The change is being taken back, or was.
+    /// The verdict if our release is being, or has been, rolled back.
     fn taken_back(&self, snapshot: &v1::Snapshot) -> Option<Verdict> {
         let mine = self.goal.release?;
         let services = snapshot.services.iter().filter(|s| project_of(s) == self.goal.project);
@@ -196,7 +194,7 @@ impl Judge {
         Some(Verdict::RolledBack(Rollback { release: mine, to: rollout.restored_release, trouble }))
     }
 
-    /// Rollouts that will not go on by themselves.
+    /// Rollouts that are paused or have failed.
     fn stuck(&self, snapshot: &v1::Snapshot) -> Vec<Trouble> {
         let services = self.goal.services.keys().filter_map(|name| self.service(snapshot, name));
         let stuck = services.filter_map(|service| {
@@ -242,7 +240,7 @@ impl Judge {
         snapshot.tasks.iter().filter(move |t| t.service.as_ref() == Some(&key))
     }
 
-    /// Tasks that the present generation is judged by.
+    /// The service's tasks that are up to date and not being stopped.
     fn current<'a>(&self, snapshot: &'a v1::Snapshot, name: &str) -> impl Iterator<Item = &'a v1::Task> {
         self.tasks(snapshot, name).filter(|t| !t.outdated && t.desired != "stop")
     }
@@ -270,12 +268,12 @@ impl Judge {
         status.health() == v1::Health::Healthy || self.ran_ms(task, at_unix_ms, now_ms) >= settles_ms
     }
 
-    /// How long it has been seen ready.
+    /// How long ctl has observed the task as ready.
     fn seen_ms(&self, task: &v1::Task, now_ms: u64) -> u64 {
         self.ready_since.get(&incarnation(task)).map_or(0, |since| now_ms.saturating_sub(*since))
     }
 
-    /// How long its process has run. A snapshot is as old as the last change.
+    /// How long the task has run. Also uses ctl's own clock, since a snapshot's time advances only with changes.
     fn ran_ms(&self, task: &v1::Task, at_unix_ms: u64, now_ms: u64) -> u64 {
         let started = task.status.as_ref().and_then(|s| s.started_at_unix_ms);
         started.map_or(0, |started| at_unix_ms.saturating_sub(started)).max(self.seen_ms(task, now_ms))
@@ -290,7 +288,7 @@ impl Judge {
     fn settled(&self, snapshot: &v1::Snapshot, name: &str, now_ms: u64) -> bool {
         let Some(service) = self.service(snapshot, name) else { return false };
         let Some(wanted) = self.goal.services.get(name) else { return false };
-        // How many nodes a global one may be on only the servers know; on none, it does not run.
+        // Only the server knows a global service's replica count. Zero eligible nodes does not count as success.
         let wanted = &if service.global { service.replicas } else { *wanted };
         if service.replicas != *wanted || service.global && *wanted == 0 {
             return false;
@@ -315,7 +313,7 @@ impl Judge {
         let alone = !self.goal.services.keys().any(|name| self.moves(snapshot, name));
         for name in self.goal.services.keys() {
             let Some(service) = self.service(snapshot, name) else { continue };
-            // What becomes of a change that is being rolled out, the servers decide.
+            // During a rollout the server decides whether it has failed.
             if service.rollout.as_ref().is_some_and(|r| matches!(r.state.as_str(), "running" | "rolling-back")) {
                 continue;
             }
@@ -342,7 +340,7 @@ impl Judge {
         found
     }
 
-    /// Still on its way, so that others may be waiting for it.
+    /// Whether the service is still starting or updating without failures, so that others may be waiting for it.
     fn moves(&self, snapshot: &v1::Snapshot, name: &str) -> bool {
         let crashes = self.current(snapshot, name).any(|t| failures(t) > 0 || t.state == "failed");
         let state = self.service(snapshot, name).map_or("starting", |s| s.state.as_str());
@@ -377,7 +375,7 @@ impl Judge {
         if task.state == "failed" { vec![(Kind::Ended, trouble(words.to_owned()))] } else { Vec::new() }
     }
 
-    /// Troubles that are believed by now; forgets those that passed.
+    /// Returns the problems that have lasted long enough to count, and forgets those that have cleared.
     fn lasting(&mut self, troubles: Vec<(Kind, Trouble)>, now_ms: u64) -> Vec<Trouble> {
         let keys: BTreeSet<(String, Kind)> = troubles.iter().map(|(kind, t)| (t.subject.clone(), *kind)).collect();
         self.troubles_since.retain(|key, _| keys.contains(key));
@@ -397,7 +395,7 @@ impl Judge {
     }
 }
 
-/// A node has bound it. Before it says anything of a port it has not tried; those that the engine binds come with their task.
+/// Whether a node reports the port as bound. Docker binds `mode: host` ports with the task, so they need no report.
 fn is_published(port: &v1::PublishedPort) -> bool {
     let by_engine = port.port.as_ref().is_some_and(|spec| spec.mode() == v1::PortMode::Host);
     port.problem.is_empty() && (by_engine || port.bound != 0)

@@ -1,6 +1,6 @@
-//! `ctl rollout`: how far a service's last change has come, how earlier ones ended, and the hand on the lever.
+//! `ctl rollout`: status, history, pause, resume and undo of a service's updates.
 //!
-//! Decides nothing: the servers roll out, and take back, by themselves.
+//! The servers perform rollouts and automatic rollbacks themselves.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub async fn run(session: &mut Session, args: &RolloutArgs) -> Result<Exit, Fail
     }
 }
 
-/// The service that is meant, as the cluster has it now.
+/// Connects, and resolves the `typed` name to a service.
 async fn find(
     session: &mut Session,
     scope: &InProject,

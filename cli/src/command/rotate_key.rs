@@ -1,6 +1,6 @@
-//! `ctl cluster rotate-key`: another sealing key takes the place of the one in use.
+//! `ctl cluster rotate-key`: replaces the sealing key, which encrypts secrets at rest.
 //!
-//! Begins it, unless one is under way, and follows it: the cluster does it by itself. Only the new key's id goes to stdout.
+//! Starts a rotation unless one is running, and polls its progress. Only the new key's id goes to stdout.
 
 use proto::v1;
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
     Ok(Exit::Done)
 }
 
-/// How far it is, in lines.
+/// Describes the rotation's progress.
 fn progress(ctl: &str, now: &v1::RotateSealingKeyResponse) -> Vec<String> {
     let mut lines: Vec<String> = match now.phase.as_str() {
         "resealing" => {

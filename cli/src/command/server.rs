@@ -1,4 +1,4 @@
-//! `ctl server`: which servers vote, and which are none any more.
+//! `ctl server`: promote a server to voter, or remove it.
 
 use crate::exit::{Exit, Failure};
 use crate::session::Session;

@@ -1,7 +1,7 @@
-//! The way of a manifest to the cluster, the same for `ctl apply`, `ctl dev` and `ctl plan`: notices, images, contents, then the
-//! change itself or what it would do.
+//! Sends a manifest for `ctl apply`, `dev` and `plan`: prints notices, builds images, uploads configs and secrets, then
+//! applies or plans.
 //!
-//! Never waits for containers, never prints a result. A plan leaves everything as it is: it builds and uploads nothing.
+//! Does not wait for containers or print the result. A plan builds and uploads nothing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,14 +18,13 @@ use crate::exit::Failure;
 use crate::manifest::Loaded;
 use crate::session::Session;
 
-/// What the cluster is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Apply,
     Plan,
 }
 
-/// Creates or changes the project; returns what was sent, too. `expected_release`: refused unless that is the present one.
+/// Creates or updates the project, and also returns the spec sent. Fails if `expected_release` is not current.
 pub async fn apply(
     session: &mut Session,
     client: &Client,
@@ -40,7 +39,7 @@ pub async fn apply(
     Ok((spec, answer))
 }
 
-/// Asks what `apply` would do; returns the project that it would send, too.
+/// A dry run of `apply`. Also returns the spec that it would send.
 pub async fn plan(
     session: &mut Session,
     client: &Client,
@@ -53,7 +52,7 @@ pub async fn plan(
     Ok((spec, answer))
 }
 
-/// The project as the server takes it: with images that exist, and contents by their digests.
+/// Completes the spec for sending: images are built and pinned, configs and secrets referenced by digest.
 async fn prepare(
     session: &mut Session,
     client: &Client,
@@ -71,8 +70,7 @@ async fn prepare(
     Ok(spec)
 }
 
-/// The host paths that services mount are there, if this host is the one that runs them: a dev cluster's. Of other hosts their
-/// agents say it.
+/// For a dev cluster, checks that bind mount sources exist on this host. In other clusters the agents check.
 async fn check_host_paths(client: &Client, loaded: &Loaded) -> Result<(), Failure> {
     let mut lines = Vec::new();
     for (name, service) in &loaded.spec.services {
@@ -93,7 +91,7 @@ fn is_absent(path: &str) -> bool {
     std::fs::metadata(path).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
 }
 
-/// Builds what has `build:`, where the images are used: on a dev cluster. A plan takes the images that are there.
+/// Builds the services that have `build:`, which only a dev cluster supports. A plan uses existing images.
 async fn build_images(
     session: &mut Session,
     client: &Client,
@@ -150,7 +148,7 @@ async fn with_digests(client: &Client, loaded: &Loaded, purpose: Purpose) -> Res
     loaded.with_digests(&digests).map_err(|e| Failure::refused(e.to_string()))
 }
 
-/// The failure of sending `loaded`: a refusal's fields become places in the file.
+/// Converts a call error, mapping each field that the server rejected to its position in the manifest.
 fn locate(error: CallError, loaded: &Loaded) -> Failure {
     let CallError::Refused { message, refusal } = error else { return error.into() };
     let mut lines = Vec::new();
@@ -164,7 +162,7 @@ fn locate(error: CallError, loaded: &Loaded) -> Failure {
     Failure::refused(message).at(lines)
 }
 
-/// Where a field is written, `FILE:LINE:COL: `, or nothing.
+/// A field's position as `FILE:LINE:COL: `; empty if unknown.
 fn place(loaded: &Loaded, field: &str) -> String {
     loaded.spans.locate(field).map(|at| format!("{at}: ")).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! `ctl version`: who we are and who answers.
+//! `ctl version`: prints the client and server versions.
 
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
-//! Waiting for the cluster to do what was asked: watches, shows progress, stops on the verdict, the deadline or Ctrl-C.
+//! Waits for a change to take effect and shows progress, until success, failure, timeout or Ctrl-C.
 //!
-//! Never changes anything: when it stops early the cluster goes on. Called by `apply`, `scale`, `delete` and `dev`.
+//! Read-only: the cluster continues if the wait ends early. Called by `apply`, `scale`, `delete` and `dev`.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ use crate::output::progress::{Line, Progress};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 
-/// How often a display is redrawn and patience is measured.
+/// How often progress is redrawn and timeouts are checked.
 const TICK: Duration = Duration::from_millis(200);
-/// Events that are looked through for containers that had to be killed.
+/// Events searched for containers that had to be killed.
 const EVENTS_READ: u32 = 100;
 const WATCHING: &str = "watching the cluster's state";
 const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
@@ -27,19 +27,16 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
 #[derive(Debug)]
 pub enum WaitOutcome {
     Done(Box<v1::Snapshot>),
-    /// It did not, and this is why.
     Failed(Vec<Trouble>),
-    /// The change failed and was taken back.
     RolledBack(Rollback),
     /// Somebody else changed the project meanwhile.
     Superseded(String),
-    /// Not in time; what is not done yet.
+    /// The wait timed out with these items unfinished.
     TimedOut(Vec<Line>),
-    /// Ctrl-C.
     Interrupted,
 }
 
-/// Snapshots of one project as they change, over reconnections. Reads in a task of its own, which ends with it.
+/// A stream of snapshots that reconnects by itself. Its background task is aborted on drop.
 #[derive(Debug)]
 pub struct Watch {
     snapshots: mpsc::Receiver<Result<v1::Snapshot, CallError>>,
@@ -47,14 +44,14 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Of one project (`""`: all).
+    /// Watches one project, or all if `project` is empty.
     pub fn new(client: &Client, project: &str, events: u32) -> Watch {
         let (sender, snapshots) = mpsc::channel(1);
         let reader = tokio::spawn(read(client.clone(), project.to_owned(), events, sender));
         Watch { snapshots, _reader: AbortOnDropHandle::new(reader) }
     }
 
-    /// The next snapshot. Fails when no server answers for as long as a question may take. Safe to drop and call again.
+    /// The next snapshot. Fails if no server is reachable for the read timeout. Cancel-safe.
     pub async fn next(&mut self) -> Result<v1::Snapshot, CallError> {
         let ended = CallError::Failed { what: WATCHING, message: "the reader ended".to_owned() };
         self.snapshots.recv().await.unwrap_or(Err(ended))
@@ -140,7 +137,7 @@ pub async fn until(
     Ok(ended)
 }
 
-/// Says which nodes' containers find no names, and what mends it: whatever else went wrong may come from that.
+/// Reports nodes whose containers cannot reach DNS, since that may be the cause of other failures.
 fn say_names_problems(terminal: &mut Terminal, snapshot: &v1::Snapshot) {
     for node in &snapshot.nodes {
         let problem = node.conditions.as_ref().map_or("", |conditions| conditions.names_problem.as_str());
@@ -191,7 +188,7 @@ pub async fn until_gone(
     Ok(ended)
 }
 
-/// One line per service that still has something.
+/// One progress line per service that is not fully removed yet.
 fn leftovers(snapshot: &v1::Snapshot, project: &str, only: Option<&str>) -> Vec<Line> {
     let concerns = |key: &v1::ServiceKey| key.project == project && only.is_none_or(|service| service == key.service);
     let mut left: std::collections::BTreeMap<&str, usize> = std::collections::BTreeMap::new();
@@ -229,7 +226,7 @@ fn lost_node<'a>(snapshot: &'a v1::Snapshot, id: &str) -> Option<&'a str> {
     lost.into_iter().find(|info| info.id == id).map(|info| info.hostname.as_str())
 }
 
-/// What is waited for, and what ends the waiting if that never comes.
+/// The message for a wait that is blocked by a lost node, with the command that unblocks it.
 fn lost_words(node: &str) -> String {
     format!("node {node} is lost; if it does not come back: `ctl node remove {node}`")
 }
@@ -251,7 +248,7 @@ fn elapsed_ms(started: Instant) -> u64 {
     u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The failure, or the exit code, of a waiting that did not end with "done".
+/// Converts the outcome of a wait to an exit code or a failure.
 pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, what: &str) -> Result<Exit, Failure> {
     let ctl = session.ctl();
     match ended {
@@ -269,7 +266,7 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
                 "" => format!("{}: {} {}", l.name, l.state, l.count),
                 reason => format!("{}: {} {}: {reason}", l.name, l.state, l.count),
             });
-            // What is waited for is a kind and a name, as `ctl why` takes them; of a deletion there is nothing to explain.
+            // `what` is "KIND NAME", as `ctl why` takes it, except for a deletion.
             let is_thing = what.starts_with("project ") || what.starts_with("service ");
             let see = if is_thing { format!("why {what}") } else { "ps".to_owned() };
             Err(Failure::new(Exit::TimedOut, message)
@@ -290,7 +287,7 @@ fn rolled_back(ctl: &str, taken: &Rollback) -> Failure {
         .hint(format!("{ctl} rollout history {}", trouble.subject))
 }
 
-/// At most so many troubles are told, and so many log lines of each.
+/// Limits on the problems printed, and on the log lines of each.
 const TROUBLES_SHOWN: usize = 3;
 const LOG_SHOWN: usize = 10;
 

@@ -1,6 +1,6 @@
-//! `ctl why`: the state of a service, slot, project or node in words: what is, what caused it, what happens next.
+//! `ctl why`: explains the state of a service, slot, project or node, its cause, and what happens next.
 //!
-//! The words are the server's; this only finds what is meant and lays them out.
+//! The server writes the explanation; this resolves the name and formats the output.
 
 use proto::v1;
 
@@ -13,7 +13,7 @@ use crate::output::style::{BOLD, DIM, paint};
 use crate::output::table::{one_line, wrap};
 use crate::session::Session;
 
-/// Columns before a sentence.
+/// Width of the label column.
 const MARGIN: usize = 7;
 
 pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure> {
@@ -79,7 +79,7 @@ fn show(session: &mut Session, thing: &Thing, why: &v1::WhyResponse) -> Result<(
     Ok(())
 }
 
-/// A line of what is behind it: a container's own output as it is, anything else broken, what follows it further in.
+/// Wraps a detail line with a hanging indent. Container log lines are left unchanged.
 fn detail(line: &str, width: Option<usize>) -> Vec<String> {
     if line.contains(" | ") {
         return vec![line.to_owned()];
@@ -90,7 +90,7 @@ fn detail(line: &str, width: Option<usize>) -> Vec<String> {
     lines.iter().enumerate().map(|(n, l)| format!("{indent}{}{l}", if n == 0 { "" } else { "  " })).collect()
 }
 
-/// The command that shows most of what stands behind the answer.
+/// The most useful follow-up command to suggest.
 fn more(thing: &Thing, snapshot: &v1::Snapshot) -> String {
     match thing {
         Thing::Project(name) => format!("ps -p {name}"),

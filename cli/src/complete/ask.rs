@@ -1,6 +1,6 @@
-//! What the cluster has, asked in the moment Tab is pressed: once, briefly, and silently if nobody answers.
+//! Fetches names from the cluster for tab completion, with a short timeout.
 //!
-//! Never prints and never fails: no answer is no names.
+//! Never prints or fails: without an answer there are no candidates.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use crate::session::Session;
 /// How long a person who pressed Tab is kept waiting for names.
 const DEADLINE: Duration = Duration::from_millis(700);
 
-/// The cluster as it is, and where names without a project are looked for.
+/// The cluster state from which completions are taken.
 #[derive(Debug, Default)]
 pub struct ClusterNames {
     pub snapshot: v1::Snapshot,
-    /// Of the line and of the directory.
+    /// The default project, from the command line or the working directory.
     pub scope: Scope,
 }
 
-/// Asks the cluster that the words on the line lead to.
+/// Queries the cluster that the command line being completed selects.
 pub fn known(line: &[String]) -> Option<ClusterNames> {
     let target = Target {
         socket: value(line, &["--socket"]).or_else(|| environment("WHERRY_SOCKET")).map(PathBuf::from),
@@ -40,7 +40,7 @@ pub fn known(line: &[String]) -> Option<ClusterNames> {
     Some(ClusterNames { snapshot: answer?, scope })
 }
 
-/// The dev clusters of this user; nobody is asked.
+/// This user's dev clusters, from the state directory.
 pub fn dev_clusters() -> Vec<String> {
     crate::paths::Places::of_process().dev_names()
 }

@@ -1,8 +1,7 @@
-//! What a shell offers when Tab is pressed: commands, options, and the names of what the cluster has.
+//! Tab completion of commands, options and the names of cluster objects.
 //!
-//! `ctl completion SHELL` prints a script that asks ctl itself at each Tab, with `WHERRY_COMPLETE` set; so it never knows less
-//! than the program that is installed. Names come from the server that the words on the line lead to, within a short
-//! deadline; if none answers there are no names, and nothing is said. Called by `lib.rs`.
+//! The script from `ctl completion SHELL` runs ctl with `WHERRY_COMPLETE` set on each Tab, so it always matches the
+//! installed version. Names are fetched from the selected server, with a short timeout and no error messages.
 
 mod ask;
 mod names;
@@ -20,7 +19,7 @@ use clap_complete::env::{Bash, EnvCompleter, Fish, Zsh};
 use crate::args::{Args, Shell};
 use crate::name::kind::NameKind;
 
-/// Set by the scripts: the shell that asks. What it asks about stands behind `--`.
+/// Set by a completion script to its shell's name. The words to complete follow `--`.
 pub const SHELL_VARIABLE: &str = "WHERRY_COMPLETE";
 
 fn adapter(shell: Shell) -> &'static dyn EnvCompleter {
@@ -31,7 +30,7 @@ fn adapter(shell: Shell) -> &'static dyn EnvCompleter {
     }
 }
 
-/// The script for a shell. `called`: how ctl was called; a path is kept, a bare name is looked for by the shell.
+/// The completion script. `called` is `argv[0]`: a path is made absolute, a bare name is left to `PATH`.
 pub fn script(shell: Shell, called: &OsStr, dir: &Path) -> io::Result<String> {
     let program = Path::new(called);
     let name = program.file_name().unwrap_or(called).to_string_lossy();
@@ -43,18 +42,18 @@ pub fn script(shell: Shell, called: &OsStr, dir: &Path) -> io::Result<String> {
     Ok(if shell == Shell::Zsh { script + &first_call(&name) } else { script })
 }
 
-/// As a file in `fpath`, the script is itself the function that zsh calls at the first Tab: it has to answer that one too.
+/// When zsh autoloads the script from `fpath`, the script itself must also answer the first Tab.
 fn first_call(name: &str) -> String {
     let function = name.replace('-', "_");
     format!("if [[ $funcstack[1] == _{name} ]]; then _clap_dynamic_completer_{function} \"$@\"; fi\n")
 }
 
-/// The words behind `--` of a script's question.
+/// The command line being completed: the arguments after `--`.
 fn asked_about(words: &[OsString]) -> Vec<OsString> {
     words.iter().skip_while(|word| *word != "--").skip(1).cloned().collect()
 }
 
-/// Answers a script's question in the form its shell wants. `shell`: what `WHERRY_COMPLETE` says.
+/// Returns completions in the format of `shell`, the value of `WHERRY_COMPLETE`.
 pub fn answer(shell: &str, words: &[OsString], dir: Option<&Path>) -> io::Result<Vec<u8>> {
     let shell = <Shell as clap::ValueEnum>::from_str(shell, false).map_err(io::Error::other)?;
     let line = asked_about(words);
@@ -64,14 +63,14 @@ pub fn answer(shell: &str, words: &[OsString], dir: Option<&Path>) -> io::Result
     Ok(if is_begun { offered } else { names_first(&offered) })
 }
 
-/// The command line without the words that only say what else to type.
+/// The clap command tree without the hidden commands, which only print hints.
 fn listed() -> Command {
     let whole = Args::command();
     let listed = whole.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
     with_names(Command::new("ctl").args(whole.get_arguments().cloned()).subcommands(listed))
 }
 
-/// Arguments that take a name of some kind are completed with such names.
+/// Attaches a name completer to each argument that has a `NameKind`.
 fn with_names(command: Command) -> Command {
     let complete = |arg: Arg| match arg.get::<NameKind>().copied() {
         Some(kind) => arg.add(completer(kind)),
@@ -80,7 +79,7 @@ fn with_names(command: Command) -> Command {
     command.mut_args(complete).mut_subcommands(with_names)
 }
 
-/// Where something else can stand, options are offered only once `-` is typed.
+/// Drops options from the candidates if there are others; they appear once `-` is typed.
 fn names_first(offered: &[u8]) -> Vec<u8> {
     const ENDS: [u8; 2] = [b'\n', 0x0b];
     let lines = || offered.split_inclusive(|byte| ENDS.contains(byte));
@@ -95,7 +94,7 @@ fn names_first(offered: &[u8]) -> Vec<u8> {
     kept
 }
 
-/// Names of this kind, from the live cluster.
+/// A completer that fetches names of this kind from the cluster.
 fn completer(want: NameKind) -> ArgValueCompleter {
     ArgValueCompleter::new(move |typed: &OsStr| {
         let Some(typed) = typed.to_str() else { return Vec::new() };

@@ -1,7 +1,7 @@
-//! Which names to offer for what is typed so far. Pure.
+//! Chooses the names to offer for a typed prefix. Pure.
 //!
-//! A service is offered as shortly as it can be named: without its project where that is settled or there is no other of
-//! its name. Slots are offered once a dot is typed, so that they do not bury the services.
+//! A service is offered without its project if that is unambiguous. Slots appear only after a dot, so that they do not
+//! crowd out the services.
 
 use proto::v1;
 
@@ -9,7 +9,7 @@ use super::ask::ClusterNames;
 use crate::name::full;
 use crate::name::kind::NameKind;
 
-/// Names that begin as typed, in order, each with its state in a word.
+/// The names that start with `typed`, sorted, each with its state as the description.
 pub fn offered(want: NameKind, typed: &str, known: &ClusterNames) -> Vec<(String, String)> {
     let snapshot = &known.snapshot;
     let mut names = match want {
@@ -35,7 +35,7 @@ pub fn offered(want: NameKind, typed: &str, known: &ClusterNames) -> Vec<(String
     names
 }
 
-/// Of these those that begin as typed.
+/// The `names` that start with `typed`.
 pub fn among(typed: &str, names: Vec<String>) -> Vec<(String, String)> {
     names.into_iter().filter(|name| name.starts_with(typed)).map(|name| (name, String::new())).collect()
 }
@@ -68,7 +68,7 @@ fn slots(typed: &str, known: &ClusterNames) -> Vec<(String, String)> {
     names
 }
 
-/// How a service is named: shortly if that is enough, in full if it is not or a project is being typed.
+/// The spellings to offer: the short name if unambiguous, and `PROJECT/SERVICE` otherwise or once typing has begun.
 fn ways(key: &v1::ServiceKey, typed: &str, known: &ClusterNames) -> Vec<String> {
     let alike = || known.snapshot.services.iter().filter_map(|s| s.key.as_ref()).filter(|k| k.service == key.service);
     let is_enough = match known.scope.project() {

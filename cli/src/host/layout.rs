@@ -47,7 +47,7 @@ pub enum Leads {
 // === impl Role ===
 
 impl Role {
-    /// The argv[0] that selects this program in the multi-call binary.
+    /// The `argv[0]` that selects this program in the multi-call binary.
     pub fn program(self) -> &'static str {
         match self {
             Role::Server => "orchestrator",

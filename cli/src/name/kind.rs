@@ -1,4 +1,4 @@
-//! What kind of name an argument of the command line takes: `args` says it, `complete` offers such names.
+//! Tags a command line argument with the kind of name it takes. Set in `args`, used by `complete`.
 
 /// What an argument is the name of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub enum NameKind {
     Anything,
     Projects,
     Nodes,
-    /// Whatever the word before it says: `ctl describe node`.
+    /// Depends on the preceding kind argument, as in `ctl describe node`.
     OfKind,
     Servers,
     Volumes,
@@ -23,7 +23,7 @@ pub enum NameKind {
 impl clap::builder::ArgExt for NameKind {}
 
 impl NameKind {
-    /// What it comes to on this line.
+    /// Resolves `OfKind` from the words already on the command line.
     pub fn on(self, line: &[String]) -> NameKind {
         if self != NameKind::OfKind {
             return self;

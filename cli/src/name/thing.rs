@@ -1,6 +1,6 @@
-//! Which of several kinds a bare name means: a service or slot first, else a project, else a node.
+//! Resolves a name of unspecified kind: as a service or slot, else as a project, else as a node.
 //!
-//! Pure. What is unknown is answered with the nearest name of any kind.
+//! Pure. For an unknown name it suggests the closest one of any kind.
 
 use proto::v1;
 
@@ -15,7 +15,6 @@ pub enum Thing {
     Project(String),
     Node {
         id: String,
-        /// What people call it.
         host: String,
     },
 }
@@ -30,7 +29,7 @@ impl std::fmt::Display for Thing {
     }
 }
 
-/// A node by its id, or its host name if it is the only one of that name.
+/// Finds a node by id, or by hostname if that is unique.
 pub fn node<'a>(name: &str, snapshot: &'a v1::Snapshot) -> Result<&'a v1::Node, Failure> {
     let which = |called: fn(&v1::NodeInfo) -> &str| -> Vec<&'a v1::Node> {
         snapshot.nodes.iter().filter(|n| n.info.as_ref().is_some_and(|info| called(info) == name)).collect()
@@ -62,21 +61,19 @@ fn projects(snapshot: &v1::Snapshot) -> impl Iterator<Item = &str> {
 }
 
 impl Thing {
-    /// The node of that name.
     pub fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Thing, Failure> {
         let info = node(name, snapshot)?.info.clone().unwrap_or_default();
         Ok(Thing::Node { id: info.id, host: info.hostname })
     }
 
-    /// The project of that name.
     pub fn project(name: &str, snapshot: &v1::Snapshot) -> Result<Thing, Failure> {
         Ok(Thing::Project(project(name, snapshot)?.name.clone()))
     }
 
-    /// The thing of that name, whatever it is, and the others that have it too.
+    /// The best match for `name` of any kind, and any other objects with the same name.
     pub fn any(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<(Thing, Vec<Thing>), Failure> {
         let service = find(name, scope, snapshot);
-        // `-p` says that it is something of that project.
+        // With `-p`, the name can only be a service or slot.
         let others = if scope.asked.is_some() {
             Vec::new()
         } else {
@@ -91,7 +88,7 @@ impl Thing {
     }
 }
 
-/// What to say of a name that nothing has. `failure`: what there is to say if it should be a service.
+/// The error for a name that matches nothing. `failure`: the error from looking it up as a service.
 fn unknown(name: &str, failure: Failure, scope: &Scope, snapshot: &v1::Snapshot) -> Failure {
     let says_more = name.contains(['/', '.']) || scope.asked.is_some();
     let is_ambiguous =

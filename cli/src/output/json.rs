@@ -1,7 +1,7 @@
-//! The stable form of everything that can be listed, as JSON and YAML: `{"kind": "TaskList", "items": [{"name", "state", ...}]}`.
+//! The stable JSON and YAML output: `{"kind": "TaskList", "items": [{"name", "state", ...}]}`.
 //!
-//! Made by hand and apart from the wire, so that neither changes with the other. Fields are added, never renamed or removed.
-//! Times are RFC 3339 in UTC, absent when not known; spans are in the unit their name ends in.
+//! Separate from the protobuf types, so that each can change alone. Fields may be added, never renamed or removed.
+//! Times are RFC 3339 in UTC and omitted if unknown; a duration's name ends in its unit.
 
 mod plan;
 pub use plan::Plan;
@@ -20,7 +20,7 @@ use crate::time::rfc3339;
 pub struct List<T> {
     /// `TaskList` and so on.
     pub kind: &'static str,
-    /// The cluster's revision it is of.
+    /// The cluster revision at which the list was read.
     pub revision: u64,
     pub items: Vec<T>,
 }
@@ -59,17 +59,17 @@ pub struct Service {
     rollout: Option<Rollout>,
 }
 
-/// A service's last change.
+/// A service's most recent rollout.
 #[derive(Debug, Clone, Serialize)]
 pub struct Rollout {
     name: String,
     state: String,
     cause: String,
     release: u64,
-    /// What it goes back to when it fails.
+    /// The release to roll back to on failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     from_release: Option<u64>,
-    /// Of a change that is taken back.
+    /// In a rollback, the release that failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     failed_release: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,11 +80,10 @@ pub struct Rollout {
     ended_at: Option<String>,
     slots: Vec<RolloutSlot>,
     log: Vec<String>,
-    /// Why the old container of a slot stops first; empty: it serves until the new one is done.
+    /// Why old containers stop before new ones start; empty for start-first.
     stop_first: String,
 }
 
-/// How far one slot is.
 #[derive(Debug, Clone, Serialize)]
 pub struct RolloutSlot {
     slot: u32,
@@ -95,7 +94,7 @@ pub struct RolloutSlot {
     log: Vec<String>,
 }
 
-/// A release, as far as it is about one service.
+/// One entry in a service's release history.
 #[derive(Debug, Clone, Serialize)]
 pub struct Release {
     name: String,
@@ -113,7 +112,7 @@ pub struct Release {
 #[derive(Debug, Clone, Serialize)]
 pub struct Port {
     target: u32,
-    /// The port really bound, 0 when it is not.
+    /// The host port actually bound; 0 if none.
     bound: u32,
     protocol: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -175,9 +174,9 @@ pub struct Node {
     agent_version: String,
     engine_version: String,
     addresses: Vec<String>,
-    /// Those of operators and, where they say nothing, its agent's own.
+    /// The effective labels: the agent's, overridden by those that operators set.
     labels: BTreeMap<String, String>,
-    /// When an operator last changed one: 0 is never.
+    /// The revision of the last label change by an operator; 0 if none.
     labels_revision: u64,
     reason: String,
 }
@@ -210,19 +209,19 @@ pub struct Volume {
 
 #[derive(Debug, Clone, Serialize)]
 pub struct Event {
-    /// What it is about.
+    /// The event's subject.
     name: String,
-    /// A stable word for what happened.
+    /// The event kind, a stable identifier.
     state: String,
     revision: u64,
-    /// Counted from 1 in the order in which they happened.
+    /// The event's sequence number, from 1.
     number: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     at: Option<String>,
     message: String,
 }
 
-/// Events that a reader was too slow for.
+/// Marks a gap in an event stream: events were dropped before they were read.
 #[derive(Debug, Clone, Serialize)]
 pub struct Missed {
     name: &'static str,
@@ -232,13 +231,13 @@ pub struct Missed {
 }
 
 impl Missed {
-    /// So many of the whole cluster.
+    /// `missed` counts events of the whole cluster, regardless of filters.
     pub fn of(missed: u64, message: &str) -> Missed {
         Missed { name: "", state: "missed", missed, message: message.to_owned() }
     }
 }
 
-/// Any of them, for `get all`.
+/// An item of any kind, for `get all`.
 #[derive(Debug, Clone, Serialize)]
 #[serde(tag = "kind")]
 pub enum Any {

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use style::{BOLD, DIM, paint};
 
-/// Where a command writes, and what is known of the other end.
+/// A command's stdout and stderr, and the capabilities of the terminal.
 pub struct Terminal {
     out: Box<dyn Write + Send>,
     err: Box<dyn Write + Send>,
@@ -23,11 +23,11 @@ pub struct Terminal {
     pub width: Option<usize>,
     /// Stderr is a terminal that can be redrawn.
     pub live: bool,
-    /// Lines of that terminal.
+    /// Height of the terminal on stderr, in lines.
     pub height: usize,
     /// Stdout is a terminal: `--watch` redraws.
     pub out_is_terminal: bool,
-    /// Somebody can be asked.
+    /// Stdin and stderr are terminals, so prompts are possible.
     pub can_ask: bool,
 }
 
@@ -42,7 +42,6 @@ impl std::fmt::Debug for Terminal {
 pub struct Buffer(Arc<Mutex<Vec<u8>>>);
 
 impl Buffer {
-    /// What was written so far.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.0.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
     }
@@ -95,34 +94,34 @@ impl Terminal {
         }
     }
 
-    /// A result, as is.
+    /// Writes to stdout and flushes.
     pub fn print(&mut self, text: &str) -> io::Result<()> {
         self.out.write_all(text.as_bytes())?;
         self.out.flush()
     }
 
-    /// A line of the result.
+    /// Writes a line to stdout.
     pub fn line(&mut self, text: &str) -> io::Result<()> {
         self.print(&format!("{text}\n"))
     }
 
-    /// Progress or a diagnostic, one line. That nobody reads it is no reason to stop.
+    /// Writes a line to stderr, ignoring write errors.
     pub fn say(&mut self, text: &str) {
         self.say_inline(&format!("{text}\n"));
     }
 
-    /// What is worth knowing of what was asked for, a line each.
+    /// Prints a `note:` line to stderr for each item.
     pub fn notes(&mut self, notes: impl IntoIterator<Item: Display>) {
         notes.into_iter().for_each(|note| self.say(&format!("{} {note}", paint(BOLD, "note:"))));
     }
 
-    /// What the server wants an operator to know.
+    /// Prints the server's notices to stderr, dimmed.
     pub fn server_notes<'n>(&mut self, notes: impl IntoIterator<Item = &'n String>) {
         notes.into_iter().for_each(|note| self.say(&paint(DIM, &format!("note: {note}"))));
     }
 
-    /// A diagnostic, broken between words where stdout is a terminal; what follows a line's first part stands below its
-    /// text, or further in where nothing stands before it. A container's own words stay as they are.
+    /// Prints `head` and `text` to stderr, word-wrapped with a hanging indent if stdout is a terminal. Container log
+    /// lines, which start with `|`, are not wrapped.
     pub fn say_wrapped(&mut self, head: &str, text: &str) {
         for line in text.trim_end().lines() {
             let words = line.trim_start();
@@ -139,12 +138,12 @@ impl Terminal {
         }
     }
 
-    /// Progress or a diagnostic, as is.
+    /// Writes to stderr without a newline.
     pub fn say_inline(&mut self, text: &str) {
         let _ = self.err.write_all(text.as_bytes()).and_then(|()| self.err.flush());
     }
 
-    /// Columns of the terminal progress is shown on, read anew because windows change.
+    /// The width for progress output, queried each time because the window may be resized.
     pub fn progress_width(&self) -> usize {
         if self.live { window(io::stderr()).0 } else { 120 }
     }
@@ -164,7 +163,7 @@ impl Write for Plain {
     }
 }
 
-/// Columns and lines of a terminal. What it does not know itself `COLUMNS` and `LINES` say, and else it is 80 by 24.
+/// The terminal's columns and lines, falling back to `COLUMNS` and `LINES`, then to 80 by 24.
 fn window(stream: impl std::os::fd::AsFd) -> (usize, usize) {
     let (columns, lines) =
         rustix::termios::tcgetwinsize(stream).map_or((0, 0), |size| (size.ws_col.into(), size.ws_row.into()));
@@ -172,7 +171,7 @@ fn window(stream: impl std::os::fd::AsFd) -> (usize, usize) {
     (known(columns, said("COLUMNS"), 80), known(lines, said("LINES"), 24))
 }
 
-/// What the terminal says, or the environment, or what most are; zero says nothing.
+/// The first non-zero size of the terminal's and the environment's, or `otherwise`.
 fn known(of_terminal: usize, of_environment: Option<usize>, otherwise: usize) -> usize {
     let mut told = [Some(of_terminal), of_environment].into_iter().flatten();
     told.find(|n| *n > 0).unwrap_or(otherwise)

@@ -1,6 +1,4 @@
-//! The page of `ctl plan`: what changes by the manifest's words, what happens step by step, what cannot be placed.
-//!
-//! Pure: the server's answer in, text out.
+//! Renders `ctl plan`: the changed manifest fields, the predicted steps, and what cannot be scheduled. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +10,19 @@ use crate::name::{full, plural};
 use anstyle::Style;
 use unicode_width::UnicodeWidthStr;
 
-/// Steps shown unless all are asked for; the widest change that others are aligned with.
+/// Steps shown without `-o wide`, and the maximum width of their aligned column.
 const STEPS_SHOWN: usize = 30;
 const ALIGNED: usize = 48;
-/// What stands around a step and its reason on one line.
+/// Columns taken by the number and the spacing in a step's line.
 const STEP_COLUMNS: usize = 8;
-/// Changes of other projects that are named.
+/// Maximum changes listed for other projects.
 const ELSEWHERE_SHOWN: usize = 3;
-/// Of a service that is new only what one looks at first is told.
+/// The only fields shown for a new service.
 const TOLD_OF_NEW: [&str; 3] = ["image", "deploy.replicas", "ports"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlanDetail {
-    /// Lines cut to so many columns, if it is a terminal's.
+    /// Abridged, with lines truncated to the terminal's width, if any.
     Within(Option<usize>),
     Whole,
 }
@@ -49,7 +47,7 @@ struct Page {
 // === impl Page ===
 
 impl Page {
-    /// One line, cut where the terminal ends.
+    /// Appends a line, truncated to the terminal's width.
     fn line(&mut self, style: Style, text: &str) {
         let text = one_line(text);
         let text = match self.shown {
@@ -109,7 +107,7 @@ impl Page {
         let limit = if self.shown == PlanDetail::Whole { usize::MAX } else { STEPS_SHOWN };
         let shown = &all[..all.len().min(limit)];
         let width = shown.iter().map(|c| c.change.len()).filter(|w| *w <= ALIGNED).max().unwrap_or(0);
-        // A reason that is cut explains nothing: where one does not fit, all stand below what they are about.
+        // Never truncate reasons: if one does not fit, put each on its own line below its step.
         let widest = shown.iter().map(|c| c.change.width().max(width) + c.reason.width()).max().unwrap_or(0);
         let is_narrow = matches!(self.shown, PlanDetail::Within(Some(columns)) if STEP_COLUMNS + widest > columns);
         for (index, change) in shown.iter().enumerate() {
@@ -186,7 +184,7 @@ impl Page {
     }
 }
 
-/// `1, 3-5` of numbers in order.
+/// Formats sorted numbers as ranges, such as `1, 3-5`.
 fn ranges(numbers: &[u32]) -> String {
     let mut runs: Vec<(u32, u32)> = Vec::new();
     for number in numbers {

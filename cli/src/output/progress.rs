@@ -1,6 +1,6 @@
-//! Progress on stderr: one line per thing, redrawn in place on a terminal; elsewhere a line only when something changed.
+//! Shows progress on stderr: redrawn in place on a terminal, otherwise one new line per change.
 //!
-//! Never decides what is shown: it is given the lines. Called by the waiting commands.
+//! The commands that wait supply the lines.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +9,23 @@ use super::style::{DIM, of_state, paint};
 use super::table::{cut, one_line};
 use unicode_width::UnicodeWidthStr;
 
-/// States not told while they may pass: before the cluster has begun with it, and up but not yet for long enough.
+/// Transient states, left out of non-terminal output until the item has settled.
 const PASSING: [&str; 2] = ["pending", "running"];
-/// States whose reason is told beside them; the others' reasons are steps on the way.
+/// States printed with their reason. For other states the reason is routine progress.
 const TELLING: [&str; 3] = ["waiting", "degraded", "failed"];
-/// States whose reason is told again when it becomes another.
+/// States printed again whenever their reason changes.
 const WORSENING: [&str; 2] = ["degraded", "failed"];
 
-/// One thing that is waited for.
+/// The progress of one item, usually a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     pub name: String,
     pub state: String,
-    /// How far it is, such as `1/3`.
+    /// Such as `1/3`.
     pub count: String,
-    /// Why it is not further.
+    /// What the item is waiting for.
     pub reason: String,
-    /// It is where it should be.
+    /// The item has reached its desired state.
     pub settled: bool,
 }
 
@@ -41,7 +41,7 @@ impl Progress {
         if terminal.live { self.redraw(terminal, lines, elapsed_ms) } else { self.append(terminal, lines) }
     }
 
-    /// Removes what a terminal shows, so that the result can take its place.
+    /// Erases the progress display, to make room for the result.
     pub fn clear(&mut self, terminal: &mut Terminal) {
         if self.drawn > 0 {
             terminal.say_inline(&format!("\x1b[{}A\x1b[J", self.drawn));
@@ -72,7 +72,7 @@ impl Progress {
         self.drawn = lines.len().min(room) + 1;
     }
 
-    /// A log file keeps every line: a new state or count is worth one, once, with its reason where that asks for a look.
+    /// Output for non-terminals: prints each new state or count once, with the reason if it needs attention.
     fn append(&mut self, terminal: &mut Terminal, lines: &[Line]) {
         for line in lines.iter().filter(|line| line.settled || !PASSING.contains(&line.state.as_str())) {
             let state = line.state.as_str();

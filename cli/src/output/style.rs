@@ -1,21 +1,17 @@
-//! Colours: one meaning each. Green is as wished, yellow is on its way, red needs a look, dim is secondary.
+//! Colours: green for success, yellow for in progress, red for problems, dim for secondary text.
 //!
-//! Always writes the escape sequences; the terminal's stream removes them where they are not wanted.
+//! Always emits escape sequences; the output stream strips them where needed.
 
 use anstyle::{AnsiColor, Style};
 
-/// As wished.
 pub const GOOD: Style = AnsiColor::Green.on_default();
-/// On its way.
 pub const MOVING: Style = AnsiColor::Yellow.on_default();
-/// Needs a look.
 pub const BAD: Style = AnsiColor::Red.on_default();
 pub const DIM: Style = Style::new().dimmed();
 pub const BOLD: Style = Style::new().bold();
-/// As the terminal has it.
 pub const PLAIN: Style = Style::new();
 
-/// Prefix colours of several containers' output: neighbours differ.
+/// Colours for log prefixes, ordered so that neighbours contrast.
 pub const PALETTE: [Style; 6] = [
     AnsiColor::Cyan.on_default(),
     AnsiColor::Yellow.on_default(),
@@ -25,7 +21,7 @@ pub const PALETTE: [Style; 6] = [
     AnsiColor::BrightCyan.on_default(),
 ];
 
-/// The colour of a state's word, whatever it is the state of.
+/// The colour for a state of any kind of object.
 pub fn of_state(state: &str) -> Style {
     match state {
         "ready" | "running" | "complete" | "healthy" | "in-use" | "leader" | "follower" | "unchanged" | "done" => GOOD,
@@ -36,7 +32,6 @@ pub fn of_state(state: &str) -> Style {
     }
 }
 
-/// The text in that style.
 pub fn paint(style: Style, text: &str) -> String {
     if style == PLAIN { text.to_owned() } else { format!("{style}{text}{style:#}") }
 }

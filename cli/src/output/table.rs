@@ -1,6 +1,6 @@
-//! Columns that fit the terminal: the widest is cut first, and never the first one, which is the name one pastes.
+//! Renders tables to fit the terminal. Truncates the widest column first, but never the name column, which users copy.
 //!
-//! Pure: cells in, text out. Widths are of what is seen (Unicode), not of bytes.
+//! Pure. Widths are Unicode display widths.
 
 use anstyle::Style;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
@@ -16,7 +16,7 @@ const NARROWEST: usize = 6;
 pub struct Cell {
     text: String,
     style: Style,
-    /// What tells one from another stands at its end: that is cut last.
+    /// Truncate at the front, because the end is the distinctive part.
     by_end: bool,
 }
 
@@ -26,12 +26,12 @@ impl Cell {
         Cell { text: one_line(&text), style, by_end: false }
     }
 
-    /// An image's reference, whose tag is what one looks for.
+    /// An image reference, truncated at the front to keep the tag visible.
     pub fn image(reference: &str) -> Cell {
         Cell { by_end: true, ..Cell::styled(reference, PLAIN) }
     }
 
-    /// A state's word in its colour.
+    /// A state name, coloured by its meaning.
     pub fn state(word: &str) -> Cell {
         Cell::styled(word, super::style::of_state(word))
     }
@@ -50,7 +50,6 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table with these columns.
     pub fn new(titles: &[&'static str]) -> Table {
         Table { titles: titles.to_vec(), rows: Vec::new() }
     }
@@ -88,7 +87,7 @@ impl Table {
     }
 }
 
-/// Cuts the widest column but the first until the whole fits or nothing can be cut.
+/// Narrows the widest column, except the first, until the table fits or all are at their minimum.
 fn shrink(widths: &mut [usize], available: usize) {
     loop {
         let total = widths.iter().sum::<usize>() + GAP * widths.len().saturating_sub(1);
@@ -156,12 +155,12 @@ pub fn wrap(text: &str, width: Option<usize>) -> Vec<String> {
     lines
 }
 
-/// Columns that a text takes, without its colours.
+/// The display width of `text`, ignoring escape sequences.
 pub fn seen(text: &str) -> usize {
     anstream::adapter::strip_str(text).to_string().width()
 }
 
-/// Text from elsewhere made safe for one line: no line ends, no escape sequences.
+/// Sanitizes untrusted text for one line: removes newlines, control characters and escape sequences.
 pub fn one_line(text: &str) -> String {
     let plain = anstream::adapter::strip_str(text).to_string();
     let spaced = plain.replace(['\n', '\r', '\t'], " ");

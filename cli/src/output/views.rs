@@ -1,6 +1,6 @@
-//! What each kind looks like in a table: which columns, in which order, which of them only with `-o wide`.
+//! The table columns for each kind of object, including those of `-o wide`.
 //!
-//! Pure: a snapshot in, a table out. "Now" is the snapshot's own time, so that a skewed clock does not show.
+//! Pure. Ages are relative to the snapshot's own time, so client clock skew does not affect them.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,12 @@ use super::table::{Cell, Table, one_line};
 use crate::name::full;
 use crate::time::{age_since, rfc3339};
 
-/// `shop/web.1`.
+/// Formats a task as `shop/web.1`.
 pub fn task_name(task: &v1::Task) -> String {
     let key = task.service.clone().unwrap_or_default();
     format!("{}.{}", full(&key), task.slot)
 }
 
-/// The word for a phase.
 pub fn phase_word(phase: v1::Phase) -> &'static str {
     match phase {
         v1::Phase::Unspecified | v1::Phase::Pending => "pending",
@@ -32,7 +31,6 @@ pub fn phase_word(phase: v1::Phase) -> &'static str {
     }
 }
 
-/// The word for a health.
 pub fn health_word(health: v1::Health) -> &'static str {
     match health {
         v1::Health::Unspecified | v1::Health::None => "none",
@@ -128,7 +126,7 @@ pub fn tasks(snapshot: &v1::Snapshot, wide: bool) -> Table {
     table
 }
 
-/// The same, and a line for each service that has none yet, with what holds it up.
+/// The task table, plus a row with the reason for each service that has no tasks yet.
 pub fn processes(snapshot: &v1::Snapshot, wide: bool) -> Table {
     let mut table = tasks(snapshot, wide);
     for service in snapshot.services.iter().filter(|s| s.replicas > 0 && !s.reason.is_empty()) {
@@ -143,7 +141,7 @@ pub fn processes(snapshot: &v1::Snapshot, wide: bool) -> Table {
     table
 }
 
-/// Why a task does not do what it is for, although it may be ready: its engine is silent, or nobody reaches its port.
+/// The task's own reason, or else a problem with its node's Docker or its published ports, even if it is ready.
 fn trouble(snapshot: &v1::Snapshot, task: &v1::Task) -> String {
     if !task.reason.is_empty() || task.desired == "stop" {
         return task.reason.clone();
@@ -158,13 +156,12 @@ fn trouble(snapshot: &v1::Snapshot, task: &v1::Task) -> String {
     closed.map(port_problem).unwrap_or_default()
 }
 
-/// `port 8080 cannot be published: ...`
 pub fn port_problem(port: &v1::PublishedPort) -> String {
     let published = port.port.as_ref().map_or(0, |spec| spec.published);
     format!("port {published} cannot be published: {}", port.problem)
 }
 
-/// A node's labels as placement sees them: an operator's wins over its agent's own.
+/// A node's effective labels: the agent's, overridden by those that operators set.
 pub fn labels(node: &v1::Node) -> BTreeMap<&str, &str> {
     let own = node.info.iter().flat_map(|info| &info.labels);
     own.chain(&node.labels).map(|(key, value)| (key.as_str(), value.as_str())).collect()
@@ -253,11 +250,11 @@ pub fn events(snapshot: &v1::Snapshot, wide: bool) -> Table {
     table
 }
 
-/// One event as a line of a stream: when, about what, what, and why.
+/// Formats an event for `--watch`: time, subject, kind and message.
 pub fn event_line(event: &v1::Event, wide: bool, on_terminal: bool) -> String {
     const SECONDS: std::ops::Range<usize> = 11..19;
     let moment = rfc3339(event.at_unix_ms).unwrap_or_default();
-    // While one watches, the time of day is enough, and the line fits.
+    // On a terminal show only the time of day, to keep the line short.
     let moment = match moment.get(SECONDS).filter(|_| on_terminal && !wide) {
         Some(of_day) => format!("{of_day}Z"),
         None => moment,
@@ -286,7 +283,7 @@ fn only(wide: bool, text: String) -> Cell {
     if wide { text.into() } else { "".into() }
 }
 
-/// Processors with at most one decimal.
+/// Formats millicores as CPUs, with at most one decimal.
 pub fn cores(millis: u64) -> String {
     match millis % 1000 {
         0 => (millis / 1000).to_string(),
@@ -309,10 +306,10 @@ pub fn bytes(count: u64) -> String {
     if value < 10.0 { format!("{value:.1}{}", UNITS[unit]) } else { format!("{value:.0}{}", UNITS[unit]) }
 }
 
-/// Targets that do not speak HTTP, so that no link is offered for them.
+/// Well-known non-HTTP container ports, shown without `http://`.
 const NOT_HTTP: [u32; 16] = [21, 22, 25, 53, 110, 143, 389, 587, 993, 1433, 1883, 3306, 4222, 5432, 5672, 6379];
 
-/// Published ports as something to click on or to connect to: (service, `http://localhost:8080`).
+/// The address of each published port, as (service, `http://localhost:8080`).
 pub fn urls(snapshot: &v1::Snapshot) -> Vec<(String, String)> {
     let mut urls = Vec::new();
     for service in &snapshot.services {
@@ -338,7 +335,7 @@ pub fn urls(snapshot: &v1::Snapshot) -> Vec<(String, String)> {
     urls
 }
 
-/// `localhost` while there is one node: ctl talks to it over a unix socket, so it is this machine.
+/// The host for a published port's URL. A single-node cluster is assumed to be `localhost`.
 fn published_host(snapshot: &v1::Snapshot, node: &str) -> String {
     let info = |n: &v1::Node| n.info.clone().unwrap_or_default();
     let of_node = snapshot.nodes.iter().map(info).find(|i| i.id == node || i.hostname == node);

@@ -1,6 +1,6 @@
-//! The stable form of `ctl plan`.
+//! The stable JSON and YAML output of `ctl plan`.
 //!
-//! Apart from the wire. Fields are added, never renamed or removed. Called by `command/plan`.
+//! Separate from the protobuf types. Fields may be added, never renamed or removed. Called by `command/plan`.
 
 use proto::v1;
 use serde::Serialize;
@@ -12,18 +12,18 @@ use crate::name::full;
 pub struct Plan {
     kind: &'static str,
     project: String,
-    /// The release there would be.
+    /// The release number after the apply.
     release: u64,
-    /// The one there is; 0: none.
+    /// The current release; 0 for a new project.
     present_release: u64,
-    /// The cluster's revision it was made against.
+    /// The cluster revision that the plan is based on.
     revision: u64,
     changed: bool,
-    /// All services, with what becomes of them as their state.
+    /// All services; `state` is the planned change.
     items: Vec<Service>,
-    /// What happens, in order.
+    /// The predicted steps, in order.
     steps: Vec<Step>,
-    /// Every step is told.
+    /// False if `steps` was cut short.
     complete: bool,
     unplaced: Vec<Unplaced>,
     notices: Vec<String>,
@@ -52,9 +52,9 @@ struct Step {
     change: String,
     reason: String,
     message: String,
-    /// It follows at once; the others follow if what is begun succeeds.
+    /// The step happens immediately; other steps depend on earlier ones succeeding.
     at_once: bool,
-    /// It is not about this project.
+    /// The step concerns another project.
     elsewhere: bool,
 }
 
@@ -78,7 +78,6 @@ struct Filter {
 // === impl Plan ===
 
 impl Plan {
-    /// Of the server's answer about a project.
     pub fn of(project: &str, answer: &v1::PlanProjectResponse) -> Plan {
         let applied = answer.apply.clone().unwrap_or_default();
         let items = applied.services.iter().map(|s| {
