@@ -25,7 +25,7 @@ pub struct Args {
     /// Directory for what survives a restart (0700); one agent at a time
     #[arg(long, value_name = "DIR", env = "WHERRY_DATA_DIR", default_value = "/var/lib/wherry/agent")]
     pub data_dir: PathBuf,
-    /// Unix socket of the server's door for agents, on the server's own host
+    /// Unix socket on which the server accepts agents, on the server's own host
     #[arg(long, value_name = "PATH", env = "WHERRY_SERVER_SOCKET", required_unless_present = "join")]
     pub server_socket: Option<PathBuf>,
     /// Servers on other hosts, separated by commas; once the node is known, the token is not read again

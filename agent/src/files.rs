@@ -30,15 +30,13 @@ pub enum FilesError {
         cause: String,
     },
     /// The content does not match its digest.
-    #[error("{kind} `{name}` arrived damaged; it is fetched again")]
+    #[error("{kind} `{name}` arrived damaged; fetching it again")]
     Damaged {
         /// config or secret.
         kind: &'static str,
         name: String,
     },
-    #[error(
-        "secret `{name}` is not written: no memory file system could be mounted at {dir} ({cause}); run the agent as root"
-    )]
+    #[error("secret `{name}` cannot be written: mounting a tmpfs failed at {dir} ({cause}); run the agent as root")]
     NoTmpfs { name: String, dir: PathBuf, cause: String },
     #[error("cannot write {path}: {cause}")]
     Disk { path: PathBuf, cause: io::Error },
@@ -77,7 +75,7 @@ impl Files {
         make_dir(&secret)?;
         let no_tmpfs = mount_tmpfs(&secret).err().map(|e| e.to_string());
         if let Some(cause) = &no_tmpfs {
-            tracing::warn!(cause, "no memory file system: tasks with secrets will be refused");
+            tracing::warn!(cause, "cannot mount a tmpfs; tasks with secrets will be refused");
         }
         Ok(Files { plain, secret, no_tmpfs, source })
     }
@@ -141,7 +139,7 @@ impl Files {
                 if task.is_some_and(|task| !alive.contains(&task))
                     && let Err(cause) = fs::remove_dir_all(entry.path())
                 {
-                    tracing::warn!(path = %entry.path().display(), %cause, "files of a gone task stay");
+                    tracing::warn!(path = %entry.path().display(), %cause, "cannot remove a finished task's files");
                 }
             }
         }

@@ -39,9 +39,9 @@ pub async fn pre_stop(runtime: &dyn ContainerRuntime, container: &str, hooks: &[
         let ran = runtime.run_hook(container, hook, left_ms().max(1)).await;
         match failure("pre_stop", hook, ran) {
             Ok(None) => {}
-            Ok(Some(why)) => tracing::warn!(container, why, "a hook failed; the container is stopped all the same"),
+            Ok(Some(why)) => tracing::warn!(container, why, "a pre_stop hook failed; stopping the container anyway"),
             Err(error) => {
-                tracing::debug!(container, %error, "hooks were not run to their end");
+                tracing::debug!(container, %error, "cannot run the remaining pre_stop hooks");
                 break;
             }
         }

@@ -38,10 +38,10 @@ pub enum IdentityError {
     #[error(transparent)]
     Key(#[from] KeyError),
     #[error(
-        "this node is not known to a cluster yet and has no join token: name a file with --token-file, or set {TOKEN_VARIABLE}; `ctl token create agent` makes one"
+        "this node has not joined a cluster yet and has no join token: name a file with --token-file, or set {TOKEN_VARIABLE}; `ctl token create agent` makes one"
     )]
     NoToken,
-    #[error("this node is not known to a cluster yet: name its servers with --join HOST:PORT")]
+    #[error("this node has not joined a cluster yet: name its servers with --join HOST:PORT")]
     NoServers,
     #[error("the join token in {path} cannot be read: {cause}")]
     TokenFile { path: PathBuf, cause: std::io::Error },
@@ -52,7 +52,7 @@ pub enum IdentityError {
     /// The identity file on disk is unusable.
     #[error("the identity in {dir} cannot be used: {cause}; a fresh join token repairs it")]
     StoredIdentity { dir: PathBuf, cause: KeptError },
-    #[error("stopped before the node was known")]
+    #[error("the agent was stopped before it joined the cluster")]
     Stopped,
 }
 
@@ -130,7 +130,7 @@ pub async fn join_others(host: Arc<Host>, ledger: Arc<Ledger>, node: NodeId, sto
         known = match join_by_token(&join, &offer.token, &ledger, node, &stop).await {
             Ok(known) => Some(known),
             Err(error) => {
-                tracing::warn!(%error, "this node is not known to the other servers: it works as long as the one here does");
+                tracing::warn!(%error, "cannot join the other servers; this node depends on the local server");
                 None
             }
         };
@@ -242,7 +242,7 @@ impl NodeIdentity {
             due = match again {
                 Ok(()) => self.due(),
                 Err(error) => {
-                    tracing::error!(%error, "this node's certificate is not renewed; what runs goes on");
+                    tracing::error!(%error, "cannot renew this node's certificate; containers keep running");
                     now_ms() + u64::try_from(self.pause().as_millis()).unwrap_or(u64::MAX)
                 }
             };

@@ -96,7 +96,7 @@ impl Ledger {
             Ok(text) => text.trim().parse().map_err(|_| LedgerError::NoIdentity { path }),
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
                 let drawn = getrandom::u64().map_err(|e| LedgerError::Disk {
-                    what: "draw a node id for",
+                    what: "generate a node id for",
                     path: path.clone(),
                     cause: io::Error::other(e.to_string()),
                 })?;
@@ -218,7 +218,7 @@ impl Ledger {
             Parsed::Whole(value) => Ok(StoredFile::Whole(value)),
             Parsed::Newer(version) => Err(LedgerError::Newer { path, version }),
             Parsed::Damaged(cause) => {
-                tracing::error!(path = %path.display(), cause, "a file of the ledger is damaged; it is put aside");
+                tracing::error!(path = %path.display(), cause, "a state file is corrupt; moving it aside");
                 let aside = self.dir.join(format!("{name}.damaged"));
                 fs::rename(&path, &aside).map_err(disk("put aside", &path))?;
                 Ok(StoredFile::Lost)
@@ -250,7 +250,7 @@ enum Parsed<T> {
 }
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Parsed<T> {
-    let Some(end) = bytes.iter().position(|b| *b == b'\n') else { return Parsed::Damaged("it has no head".into()) };
+    let Some(end) = bytes.iter().position(|b| *b == b'\n') else { return Parsed::Damaged("missing header".into()) };
     let (head, body) = (String::from_utf8_lossy(&bytes[..end]), &bytes[end + 1..]);
     let mut words = head.split(' ');
     let (magic, version, digest) = (words.next(), words.next().and_then(|v| v.parse::<u32>().ok()), words.next());
@@ -260,8 +260,8 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Parsed<T> {
             Ok(value) => Parsed::Whole(value),
             Err(cause) => Parsed::Damaged(cause.to_string()),
         },
-        (Some(MAGIC), Some(_), Some(_)) => Parsed::Damaged("its digest differs".into()),
-        _ => Parsed::Damaged("its head is not ours".into()),
+        (Some(MAGIC), Some(_), Some(_)) => Parsed::Damaged("checksum mismatch".into()),
+        _ => Parsed::Damaged("invalid header".into()),
     }
 }
 

@@ -56,7 +56,7 @@ pub async fn run_on(
     let host = if let Link::Host(host) = &link { Some(Arc::clone(host)) } else { None };
     let blobs = Arc::new(ServerBlobs { link: link.clone(), node });
     let files = Arc::new(Files::open(&config.data_dir, blobs)?);
-    tracing::info!(%node, tasks = set.as_ref().map_or(0, |s| s.tasks.len()), "the node starts");
+    tracing::info!(%node, tasks = set.as_ref().map_or(0, |s| s.tasks.len()), "starting the agent");
 
     let reporter = Reporter::default();
     let (accepted, accepted_seen) = watch::channel(set);

@@ -128,7 +128,7 @@ async fn http(address: SocketAddr, path: &str) -> Result<(), String> {
     match status_code(&line) {
         Some(200..=399) => Ok(()),
         Some(_) => Err(format!("GET {path} answered {line}")),
-        None => Err(format!("GET {path} answered no HTTP: {line}")),
+        None => Err(format!("GET {path} did not return HTTP: {line}")),
     }
 }
 

@@ -52,7 +52,7 @@ const OUTGOING_MAX: usize = 64;
 pub enum SessionError {
     #[error("no server answers at {door}: {cause}")]
     Connect { door: String, cause: String },
-    #[error("the server at {door} did not say welcome")]
+    #[error("the server at {door} did not complete the handshake")]
     NoWelcome { door: String },
     /// The handshake showed that agent and server are incompatible.
     #[error(transparent)]
@@ -111,7 +111,7 @@ impl Session {
             }
             match &ended {
                 SessionError::Removed { cause, at } => self.dismiss(intake, cause, *at),
-                _ => tracing::info!(error = %ended, "no session; what runs goes on"),
+                _ => tracing::info!(error = %ended, "no connection to a server; containers keep running"),
             }
             tokio::select! {
                 () = tokio::time::sleep(jittered(pause)) => {}
@@ -287,11 +287,11 @@ impl<'a> Connection<'a> {
                     Err(_) => return ended("the agent stops".into()),
                 },
                 () = reporter.filled() => true,
-                () = &mut renewed => return ended("it goes on with a new certificate".into()),
+                () = &mut renewed => return ended("reconnecting with a renewed certificate".into()),
                 () = tokio::time::sleep_until(due), if waiting => self.batch().await,
             };
             if !done {
-                return ended("the server takes no more messages".into());
+                return ended("the server stopped accepting messages".into());
             }
         }
     }
@@ -346,11 +346,11 @@ impl<'a> Connection<'a> {
         match got.message {
             Some(Message::Assignments(set)) => match AssignmentSet::try_from(set) {
                 Ok(set) => self.take_set(set),
-                Err(error) => tracing::error!(%error, "a set cannot be understood and is refused"),
+                Err(error) => tracing::error!(%error, "rejected assignments that cannot be decoded"),
             },
             Some(Message::Endpoints(table)) => match EndpointTable::try_from(table) {
                 Ok(table) => self.take_table(table),
-                Err(error) => tracing::error!(%error, "an endpoint table cannot be understood and is refused"),
+                Err(error) => tracing::error!(%error, "rejected an endpoint table that cannot be decoded"),
             },
             Some(Message::Acknowledged(ack)) => {
                 if self.session.reporter.lock().acknowledged(ack.number) {
@@ -374,7 +374,7 @@ impl<'a> Connection<'a> {
     fn take_set(&self, set: AssignmentSet) {
         match acceptable(&set, self.session.node, self.intake.newest().as_deref()) {
             Ok(()) => self.intake.take(set),
-            Err(reason) => tracing::warn!(reason, revision = set.revision.0, "a set is refused"),
+            Err(reason) => tracing::warn!(reason, revision = set.revision.0, "rejected an assignment set"),
         }
     }
 

@@ -105,7 +105,7 @@ pub enum Command {
     Context(ContextArgs),
     /// Ask the cluster's DNS
     Dns(DnsArgs),
-    /// Print what teaches a shell to complete ctl's words
+    /// Print a shell completion script
     Completion(CompletionArgs),
     /// Show the versions of ctl and of the server
     Version(VersionArgs),

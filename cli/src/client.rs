@@ -145,7 +145,7 @@ impl Client {
 
     pub async fn identities(&self) -> Result<v1::GetIdentitiesResponse, CallError> {
         let request = v1::GetIdentitiesRequest {};
-        self.read("listing who is known", request, async |mut c, r| c.get_identities(r).await).await
+        self.read("listing identities", request, async |mut c, r| c.get_identities(r).await).await
     }
 
     /// Revokes the identity of an agent or operator.
@@ -218,7 +218,7 @@ impl Client {
     /// Reads the contacted server's local state, which may be stale. Works without a leader.
     pub async fn stale_snapshot(&self) -> Result<v1::Snapshot, CallError> {
         let request = v1::GetSnapshotRequest::default();
-        self.read("reading what a server knows", request, async |mut c, mut r| {
+        self.read("reading a server's local state", request, async |mut c, mut r| {
             r.metadata_mut().insert(proto::STALE, tonic::metadata::MetadataValue::from_static("1"));
             c.get_snapshot(r).await
         })

@@ -84,7 +84,7 @@ impl Contexts {
         let pending = self.dir.join("contexts").join(format!("{name}.key"));
         let key = match &earlier {
             Some(kept) if kept.cluster().map_err(|e| unusable(name, &e))? != token.cluster => {
-                return Err(Failure::refused(format!("context {name} is of another cluster than the token"))
+                return Err(Failure::refused(format!("context {name} belongs to a different cluster than the token"))
                     .hint(format!("choose another name, or remove it first: `ctl context remove {name}`")));
             }
             Some(kept) => kept.key().map_err(|e| unusable(name, &e))?,
@@ -221,7 +221,7 @@ fn absent(name: &str, others: &[String]) -> Failure {
     let failure = Failure::new(Exit::Unreachable, format!("there is no context `{name}`"));
     match others {
         [] => failure.hint(format!("add it with `ctl context add {name} --server HOST --token-file FILE`")),
-        others => failure.hint(format!("there is: {}", others.join(", "))),
+        others => failure.hint(format!("available: {}", others.join(", "))),
     }
 }
 

@@ -48,7 +48,7 @@ impl Scope {
 /// Parses a name as typed.
 pub fn parse(text: &str) -> Result<TypedName, Failure> {
     text.parse().map_err(|e| {
-        Failure::usage(format!("`{text}` is no name of a service: {e}")).hint("a name is [PROJECT/]SERVICE[.SLOT]")
+        Failure::usage(format!("`{text}` is not a valid service name: {e}")).hint("a name is [PROJECT/]SERVICE[.SLOT]")
     })
 }
 

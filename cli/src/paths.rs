@@ -97,7 +97,7 @@ fn no_such(name: &str, others: &[String]) -> Failure {
     let failure = Failure::new(Exit::Unreachable, format!("there is no dev cluster `{name}`"));
     match others {
         [] => failure.hint(format!("start it with `ctl dev --name {name}`")),
-        others => failure.hint(format!("there is: {}", others.join(", "))),
+        others => failure.hint(format!("available: {}", others.join(", "))),
     }
 }
 

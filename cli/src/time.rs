@@ -10,7 +10,7 @@ pub fn now_ms() -> u64 {
 
 /// Parses a duration such as `500ms`, `30s`, `5m`, `1h30m` or `2d`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a span of time; write one such as 500ms, 30s, 5m or 1h30m");
+    let wrong = || format!("`{text}` is not a duration; for example 500ms, 30s, 5m or 1h30m");
     let mut total_ms: u64 = 0;
     let mut rest = text;
     while !rest.is_empty() {

@@ -46,7 +46,7 @@ impl OwnImages {
     pub fn note_new<E>(&self, id: &str, before: Result<BTreeSet<String>, E>) {
         let is_ours = before.is_ok_and(|before| !before.contains(id)) || self.path(id).exists();
         if let Err(error) = if is_ours { self.note(id) } else { Ok(()) } {
-            tracing::debug!(%error, image = id, "an image is not noted: it will stay");
+            tracing::debug!(%error, image = id, "cannot track an image; it will not be garbage-collected");
         }
     }
 
@@ -81,12 +81,12 @@ impl OwnImages {
             } else if since >= kept_for {
                 match runtime.remove_image(&id).await {
                     Ok(()) => {
-                        tracing::info!(image = id, "removed: no release has it any more");
+                        tracing::info!(image = id, "removed an image that no release uses");
                         self.forget(&id);
                     }
                     // A container still uses the image, or someone added tags to it.
                     Err(RuntimeError::Conflict { .. }) => {}
-                    Err(error) => tracing::debug!(image = id, %error, "an unused image stays"),
+                    Err(error) => tracing::debug!(image = id, %error, "cannot remove an unused image"),
                 }
             }
         }

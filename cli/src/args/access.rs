@@ -17,12 +17,12 @@ pub struct TokenArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make a join token and print it: it is told once
+    /// Make a join token and print it; it is shown only once
     #[command(after_help = TOKEN_CREATE_HELP)]
     Create(TokenCreateArgs),
     /// List join tokens, without their secrets
     List(ListArgs),
-    /// Forget a join token: nobody joins by it any more
+    /// Revoke a join token so that it can no longer be used
     Revoke(TokenRevokeArgs),
 }
 

@@ -55,7 +55,7 @@ pub struct GetArgs {
     /// Show it again whenever it changes
     #[arg(long, short)]
     pub watch: bool,
-    /// As the server that is asked knows it, be it old: also when no server leads
+    /// Read possibly stale state; works without a leader
     #[arg(long, conflicts_with = "watch")]
     pub stale: bool,
     /// Of events and audit: only of this last span of time, such as 5m
@@ -99,7 +99,7 @@ pub struct PsArgs {
     /// Show it again whenever it changes
     #[arg(long, short)]
     pub watch: bool,
-    /// As the server that is asked knows it, be it old: also when no server leads
+    /// Read possibly stale state; works without a leader
     #[arg(long, conflicts_with = "watch")]
     pub stale: bool,
 }
@@ -136,7 +136,7 @@ impl WhyArgs {
                 "service" | "svc" | "task" => Ok((Some(WhyKind::Service), name)),
                 "project" | "proj" => Ok((Some(WhyKind::Project), name)),
                 "node" | "no" => Ok((Some(WhyKind::Node), name)),
-                other => Err(Failure::usage(format!("`{other}` is no kind that can be asked why"))
+                other => Err(Failure::usage(format!("`{other}` is not a kind that `ctl why` explains"))
                     .hint("write service, project or node, or the name alone")),
             },
             _ => Err(Failure::usage("name one service, project or node")),

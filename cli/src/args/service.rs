@@ -34,9 +34,9 @@ pub enum RolloutCommand {
     History(RolloutShowArgs),
     /// Give a service the spec of an earlier release again, as a new release; wait until it runs
     Undo(RolloutUndoArgs),
-    /// Let no further slot begin
+    /// Stop updating further replicas
     Pause(RolloutSteerArgs),
-    /// Go on; what failed so far is forgiven
+    /// Continue, ignoring the failures so far
     Resume(RolloutSteerArgs),
 }
 
@@ -116,7 +116,7 @@ EXAMPLES
   ctl scale web=3
   ctl scale shop/web=3 shop/api=2 --no-wait
 
-The next `ctl apply` sets the number of the Compose file again.";
+The next `ctl apply` restores the replica count from the Compose file.";
 
 const ROLLOUT_HELP: &str = "\
 EXAMPLES

@@ -40,7 +40,7 @@ impl From<CallError> for Failure {
             }
             CallError::Forbidden { .. } => Failure::new(Exit::Unreachable, message).hint("use `sudo ctl`"),
             CallError::OutcomeUnknown { .. } => {
-                Failure::new(Exit::TimedOut, message).hint("look with `ctl ps`; doing it again is safe")
+                Failure::new(Exit::TimedOut, message).hint("check with `ctl ps`; it is safe to retry")
             }
             CallError::Deadline { .. } => Failure::new(Exit::TimedOut, message)
                 .hint("the server is there but slow or without a leader: try again"),

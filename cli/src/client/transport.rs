@@ -131,7 +131,7 @@ impl<A> Incoming<A> {
             biased;
             got = self.stream.message() => got.map_err(server_gone),
             changed = shown.changed() => match changed {
-                Ok(()) => Err(Status::unavailable("it goes on with a new certificate")),
+                Ok(()) => Err(Status::unavailable("reconnecting with a renewed certificate")),
                 Err(_) => self.stream.message().await.map_err(server_gone),
             },
         }

@@ -158,7 +158,7 @@ fn say_unnamed_volumes(session: &mut Session, spec: &ProjectSpec, snapshot: &v1:
         let service = volume.service.as_ref().map(|key| key.service.as_str()).unwrap_or_default();
         let (path, name) = (&volume.path, &volume.docker_name);
         session.terminal.notes([format!(
-            "{service} keeps {path} in a volume without a name, `{name}`: it stays when the service is updated, which stops first for that"
+            "{service} keeps {path} in a volume without a name, `{name}`: updates keep it, and therefore stop the old container first"
         )]);
         let hint =
             format!("  to name it: `volumes: [data:{path}]` in {service}, and `volumes: {{data: {{name: {name}}}}}`");

@@ -17,12 +17,12 @@ const LIMIT: u32 = 200;
 pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure> {
     if args.watch {
         return Err(Failure::usage("the audit cannot be watched")
-            .hint("read on with --after NUMBER, or follow `audit` in the server's own log"));
+            .hint("continue with --after NUMBER, or follow `audit` in the server's own log"));
     }
     let limit = args.limit.unwrap_or(LIMIT);
     if !(1..=u32::try_from(AUDIT_ANSWER_MAX).unwrap_or(u32::MAX)).contains(&limit) {
         return Err(Failure::usage(format!("--limit is between 1 and {AUDIT_ANSWER_MAX}"))
-            .hint("read on with --after and the number of the last record"));
+            .hint("continue with --after and the number of the last record"));
     }
     let since = args.since.map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
     let asked = v1::GetAuditRequest {
@@ -34,7 +34,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
     };
     let answer = session.client().await?.audit(asked).await?;
     if answer.records.is_empty() {
-        session.terminal.say("no such record is in the audit");
+        session.terminal.say("no matching audit records");
     }
     for loss in answer.losses.iter().filter(|loss| loss.lost > 0) {
         let (records, were) = if loss.lost == 1 { ("record", "was") } else { ("records", "were") };

@@ -93,9 +93,9 @@ compose.yaml:18:3   refused     services.none
                       the service `none` has neither `image` nor `build`
                       hint: write `image: NAME:TAG`
 compose.yaml:19:3   honoured    services.debug
-                      left out with all its keys: its profile `debug` is not active
+                      this service is skipped: its profile `debug` is not active
 compose.yaml:19:21  honoured    services.debug.profiles
-note: compose.yaml:14:3: start again unless they end with 0 (no `restart`): other, none
+note: compose.yaml:14:3: no `restart`, so restarted unless they exit with 0: other, none
 shop: 17 keys, 10 honoured, 2 translated, 5 refused: cannot be applied
 ";
     let (exit, out) = fixture.ctl("check").await;
@@ -128,7 +128,7 @@ async fn json_is_stable() {
     let want = serde_json::json!({
         "kind": "KeyList", "project": "shop", "applyable": false, "honoured": 2, "translated": 0, "refused": 1,
         "items": [key("services", "honoured", 1, 1, serde_json::json!([])), key("services.web.image", "honoured", 2, 9, serde_json::json!([])), key("services.web.credential_spec", "refused", 2, 19, message)],
-        "remarks": [{"file": "a.yaml", "line": 2, "col": 3, "text": "start again unless they end with 0 (no `restart`): web"}],
+        "remarks": [{"file": "a.yaml", "line": 2, "col": 3, "text": "no `restart`, so restarted unless they exit with 0: web"}],
     });
     assert_eq!((exit, got), (1, want));
 }
@@ -154,7 +154,7 @@ compose.yaml:5:5            honoured    services.web.image
 compose.yaml:6:5            honoured    services.web.env_file
 compose.override.yaml:2:9   honoured    services.web.image
 compose.override.yaml:2:19  honoured    services.web.command
-                              `!reset` has nothing to take away: no file before this one has `services.web.command`
+                              `!reset` has no effect: no earlier file has `services.web.command`
 parts/db.yaml:1:1           honoured    services
 parts/db.yaml:2:8           honoured    services.db.image
 parts/db.yaml:2:8           honoured    services.web.image

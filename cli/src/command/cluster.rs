@@ -62,8 +62,8 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     let listen = match args.listen {
         Some(listen) => listen,
         None => outward().ok_or_else(|| {
-            Failure::refused("this host has no address that others could reach it by: no route leads out")
-                .hint("say which one with --listen IP")
+            Failure::refused("cannot determine this host's address: there is no default route")
+                .hint("set it with --listen IP")
         })?,
     };
     let (leads, words) = (Leads::Here, told(&args.host));
@@ -84,12 +84,13 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
             let mut begun = processes::begin(&layout, Role::Server, &program, &server).await?;
             tell(session, "server", &begun, &layout, Role::Server);
             let answers = async || Client::connect(&socket).await.map(drop).map_err(|e| e.to_string());
-            processes::until(&layout, Role::Server, &mut begun, READY_WITHIN, "the server answers", answers).await?;
+            processes::until(&layout, Role::Server, &mut begun, READY_WITHIN, "waiting for the server", answers)
+                .await?;
             let agent = layout.agent_words(&leads, &words);
             let mut begun = processes::begin(&layout, Role::Agent, &program, &agent).await?;
             tell(session, "agent", &begun, &layout, Role::Agent);
             let ready = async || Client::of_ready_node(&socket).await.map(drop);
-            processes::until(&layout, Role::Agent, &mut begun, READY_WITHIN, "its node is ready", ready).await?;
+            processes::until(&layout, Role::Agent, &mut begun, READY_WITHIN, "waiting for the node", ready).await?;
             (socket, program)
         }
     };
@@ -131,7 +132,7 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
             processes::make_dirs(&layout)?;
             let identity = layout.agent.join("identity.json");
             if token.is_none() && !identity.exists() {
-                return Err(Failure::usage("there is no join token: this host is not known to the cluster yet")
+                return Err(Failure::usage("there is no join token, and this host has not joined the cluster yet")
                     .hint("paste the whole line, or name a file with --token-file"));
             }
             let mut line = layout.agent_words(&leads, &words);
@@ -140,8 +141,8 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
             }
             let mut begun = processes::begin(&layout, Role::Agent, &program, &line).await?;
             tell(session, "agent", &begun, &layout, Role::Agent);
-            let known = async || if identity.exists() { Ok(()) } else { Err("no server has let it in".to_owned()) };
-            processes::until(&layout, Role::Agent, &mut begun, READY_WITHIN, "this host is known", known).await?;
+            let known = async || if identity.exists() { Ok(()) } else { Err("no server has accepted it".to_owned()) };
+            processes::until(&layout, Role::Agent, &mut begun, READY_WITHIN, "joining the cluster", known).await?;
             session.terminal.say("this host has joined; `ctl get nodes` on the first host shows it");
         }
     }

@@ -66,7 +66,7 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
 
 async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result<Exit, Failure> {
     if args.volumes {
-        return Err(Failure::usage("--volumes is for a whole project: volumes are the project's"));
+        return Err(Failure::usage("--volumes works only when deleting a project, which owns the volumes"));
     }
     name::parse(name)?;
     let scope = manifest_loader::scope(session, &args.scope);

@@ -46,7 +46,7 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
         return down(session, down_args).await;
     }
     if args.file.as_deref().is_some_and(|file| file.as_os_str() == "down" && !file.exists()) {
-        return Err(Failure::usage("`down` comes first").hint("write it such as `ctl dev down --name NAME`"));
+        return Err(Failure::usage("`down` comes first").hint("for example `ctl dev down --name NAME`"));
     }
     let mut config = config(session, &args.place, args.range.clone())?;
     config.labels = args.labels.iter().cloned().collect();
@@ -69,7 +69,7 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
     {
         session.terminal.say(&format!("dev cluster {} runs already", paint(BOLD, &config.name)));
         if !config.labels.is_empty() || !config.allow.is_empty() {
-            let words = "its node keeps the labels and what it allows from its start; stop the cluster and start it with the new ones";
+            let words = "--label and --allow are ignored while it runs; restart the cluster to change them";
             session.terminal.say(words);
         }
         return beside(session, &client, loaded, args.detach, None).await;
@@ -165,7 +165,7 @@ async fn foreground(
     config: DevConfig,
     loaded: Option<Loaded>,
 ) -> Result<Exit, Failure> {
-    let lock = home.lock()?.ok_or_else(|| Failure::refused("another process has just started it").hint("try again"))?;
+    let lock = home.lock()?.ok_or_else(|| Failure::refused("the cluster is already starting").hint("try again"))?;
     proto::journal::open("warn");
     let mut end = EndSignals::new()?;
     session.terminal.say(&format!("starting dev cluster {}", paint(BOLD, &config.name)));
@@ -288,7 +288,7 @@ struct EndSignals([Signal; 3]);
 
 impl EndSignals {
     fn new() -> Result<EndSignals, Failure> {
-        let listen = |kind| signal(kind).map_err(|e| Failure::refused(format!("signals cannot be listened to: {e}")));
+        let listen = |kind| signal(kind).map_err(|e| Failure::refused(format!("cannot install signal handlers: {e}")));
         let signals =
             [listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?, listen(SignalKind::hangup())?];
         Ok(EndSignals(signals))
@@ -328,7 +328,7 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
         None => {
             let lock = home.lock()?.ok_or_else(|| Failure::refused("it is being started").hint("try again"))?;
             proto::journal::open("error");
-            session.terminal.say(&paint(DIM, "it does not run: starting it to remove what it made"));
+            session.terminal.say(&paint(DIM, "the cluster is stopped; starting it to remove its containers"));
             let cluster = cluster::start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
             (daemon::ready(&home, &config, None).await?, Some((cluster, lock)))
         }
@@ -355,7 +355,7 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
 
 fn nothing_there(session: &mut Session, config: &DevConfig) -> Result<Exit, Failure> {
     let others = session.places.dev_names();
-    let also = if others.is_empty() { String::new() } else { format!("; there is: {}", others.join(", ")) };
+    let also = if others.is_empty() { String::new() } else { format!("; available: {}", others.join(", ")) };
     session.terminal.say(&format!("there is no dev cluster `{}`{also}", config.name));
     Ok(Exit::Done)
 }
@@ -372,9 +372,7 @@ async fn delete_all(session: &mut Session, client: &Client, volumes: bool) -> Re
             wait::say_killed(&mut session.terminal, last, snapshot.revision);
         } else {
             wait::conclude(session, ended, DOWN_TIMEOUT, &format!("deleting {}", project.name))?;
-            return Err(
-                Failure::new(Exit::Interrupted, "the cluster was not removed").hint("`ctl dev down` goes on with it")
-            );
+            return Err(Failure::new(Exit::Interrupted, "the cluster was not removed").hint("run `ctl dev down` again"));
         }
         let count =
             snapshot.tasks.iter().filter(|t| t.service.as_ref().is_some_and(|k| k.project == project.name)).count();
@@ -403,7 +401,7 @@ async fn delete_kept(client: &Client) -> Result<(), Failure> {
     while client.snapshot("", 0).await?.volumes.iter().any(|v| v.state == "removing") {
         if tokio::time::Instant::now() >= end {
             return Err(Failure::new(Exit::TimedOut, "volumes of deleted projects are still there")
-                .hint("`ctl get volumes` names them; `ctl dev down --volumes` goes on with it"));
+                .hint("`ctl get volumes` names them; run `ctl dev down --volumes` again"));
         }
         tokio::time::sleep(VOLUME_POLL).await;
     }

@@ -63,7 +63,7 @@ fn question(
     }
     let full = complete(text, scope, snapshot)?;
     let default = if full.starts_with('_') { RecordType::SRV } else { RecordType::A };
-    let name = Name::from_str(&full).map_err(|e| Failure::usage(format!("`{text}` is no name: {e}")))?;
+    let name = Name::from_str(&full).map_err(|e| Failure::usage(format!("`{text}` is not a DNS name: {e}")))?;
     Ok((name, kind.map_or(default, record_type)))
 }
 
@@ -130,7 +130,7 @@ fn is_short(labels: &[&str]) -> bool {
 }
 
 async fn ask(server: SocketAddr, name: &Name, kind: RecordType) -> Result<Message, Failure> {
-    let bug = |e: String| Failure::refused(format!("the question cannot be encoded: {e}"));
+    let bug = |e: String| Failure::refused(format!("cannot encode the DNS query: {e}"));
     let id = getrandom::u32().map_or(1, |n| n as u16);
     let mut query = Message::new(id, MessageType::Query, OpCode::Query);
     query.metadata.recursion_desired = true;
@@ -157,7 +157,7 @@ fn timed_out() -> std::io::Error {
 
 fn unreachable(server: SocketAddr, problem: &str) -> Failure {
     Failure::new(Exit::Unreachable, format!("the resolver at {server} does not answer: {problem}"))
-        .hint("it can be asked from its own node only, and while its agent runs")
+        .hint("run this on that node, and check that its agent is running")
 }
 
 async fn over_udp(server: SocketAddr, packet: &[u8], id: u16) -> std::io::Result<Message> {
@@ -224,8 +224,8 @@ fn show(session: &mut Session, answer: &Message, name: &Name, kind: RecordType, 
 
 fn absent(kind: RecordType) -> &'static str {
     match kind {
-        RecordType::SRV => "SRV records bear the names of ports: `- name: http` beside `target:` in the Compose file",
-        _ => "see `ctl get services` for the names there are",
+        RecordType::SRV => "SRV records are named after ports: `- name: http` beside `target:` in the Compose file",
+        _ => "see `ctl get services` for the existing names",
     }
 }
 
@@ -234,8 +234,8 @@ fn rcode(code: ResponseCode) -> String {
     match code {
         ResponseCode::NoError => "NOERROR".to_owned(),
         ResponseCode::NXDomain => "NXDOMAIN: there is no such name".to_owned(),
-        ResponseCode::ServFail => "SERVFAIL: the resolver could not find out".to_owned(),
-        ResponseCode::Refused => "REFUSED: the resolver does not answer us".to_owned(),
+        ResponseCode::ServFail => "SERVFAIL: the lookup failed".to_owned(),
+        ResponseCode::Refused => "REFUSED: the resolver rejected the query".to_owned(),
         other => other.to_string(),
     }
 }

@@ -144,7 +144,7 @@ async fn tell(
 
 fn say_missed(session: &mut Session, missed: u64, form: Format) -> Result<(), Failure> {
     let were = if missed == 1 { "event was" } else { "events were" };
-    let words = format!("{missed} {were} missed: more happened meanwhile than is kept");
+    let words = format!("{missed} {were} missed: the server keeps only the most recent events");
     if form == Format::Json {
         session.terminal.print(&to_json_line(&json::Missed::of(missed, &words)))?;
     }

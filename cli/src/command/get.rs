@@ -70,7 +70,7 @@ async fn list(
     let client = session.client().await?;
     let snapshot = read(&client, stale).await?;
     if stale {
-        let known = format!("as the server that was asked knew it at revision {}; it may be old", snapshot.revision);
+        let known = format!("this is one server's local state at revision {}; it may be stale", snapshot.revision);
         session.terminal.say(&format!("{} {known}", paint(DIM, "note:")));
     }
     let shown = select(&selection, snapshot)?;

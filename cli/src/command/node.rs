@@ -19,9 +19,7 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     let snapshot = client.snapshot("", 0).await?;
     let info = thing::node(name, &snapshot)?.info.clone().unwrap_or_default();
     client.revoke_identity("agent", &info.id).await?;
-    session
-        .terminal
-        .say(&format!("node {} ({}) is refused from now on; what runs there goes on", info.hostname, info.id));
+    session.terminal.say(&format!("node {} ({}) is revoked; its containers keep running", info.hostname, info.id));
     session.terminal.say("a fresh `ctl token create agent` lets it join again under the same id");
     Ok(Exit::Done)
 }
@@ -79,7 +77,7 @@ pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, 
     let asked = LabelChanges::parse(labels)?;
     if args.expect.is_some() && !more.is_empty() {
         let message = format!("--expect is the revision of one node's labels, and {} nodes are named", more.len() + 1);
-        return Err(Failure::usage(message).hint("label one node at a time, each with its own"));
+        return Err(Failure::usage(message).hint("label one node at a time, each with its own --expect"));
     }
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
@@ -116,7 +114,7 @@ impl LabelChanges {
     /// Parses label arguments: `KEY=VALUE` sets, `KEY-` removes.
     fn parse(words: &[String]) -> Result<LabelChanges, Failure> {
         const FORM: &str =
-            "KEY=VALUE sets a label, KEY- removes one; write it such as `ctl node label alpha disk=ssd rack-`";
+            "KEY=VALUE sets a label, KEY- removes one; for example `ctl node label alpha disk=ssd rack-`";
         let mut asked = LabelChanges::default();
         for word in words {
             let key = match (word.split_once('='), word.strip_suffix('-')) {

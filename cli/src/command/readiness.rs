@@ -181,7 +181,7 @@ impl Judge {
             services.filter_map(|s| Some((s, s.rollout.as_ref().filter(|r| r.failed_release == mine)?))).collect();
         let (_, first) = *back.first()?;
         if let Some((service, rollout)) = back.iter().find(|(_, r)| matches!(r.state.as_str(), "failed" | "paused")) {
-            let words = format!("release {mine} failed and so did going back: {}", rollout.cause);
+            let words = format!("release {mine} failed, and so did the rollback: {}", rollout.cause);
             return Some(Verdict::Failed(vec![self.about(snapshot, service, words, rollout.log.clone())]));
         }
         if back.iter().any(|(_, r)| r.state != "rolled-back") {

@@ -308,7 +308,7 @@ fn a_release_that_is_taken_back_is_told_once_the_earlier_one_runs() {
     assert_eq!((taken.release, taken.trouble.subject.as_str()), (1, "shop/web"));
     assert_eq!((taken.trouble.reason.as_str(), taken.trouble.log.len()), ("web.1: exit code 1", 1));
     let stuck = failed(judge.judge(&later("failed"), 0));
-    assert!(stuck[0].reason.contains("so did going back"), "{stuck:?}");
+    assert!(stuck[0].reason.contains("so did the rollback"), "{stuck:?}");
 }
 
 #[test]

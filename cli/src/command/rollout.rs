@@ -42,7 +42,7 @@ async fn find(
     let snapshot = client.snapshot("", 0).await?;
     let found = name::find(typed, &scope, &snapshot)?;
     if found.slot.is_some() {
-        return Err(Failure::usage(format!("`{found}` is one slot; a service is rolled out")));
+        return Err(Failure::usage(format!("`{found}` is one slot; rollouts apply to a whole service")));
     }
     let service = snapshot.services.iter().find(|s| s.key.as_ref() == Some(&found.key)).cloned();
     let service = service.ok_or_else(|| Failure::refused(format!("service `{found}` does not exist")))?;
@@ -78,7 +78,7 @@ fn status_text(snapshot: &v1::Snapshot, service: &v1::Service, width: Option<usi
     let key = service.key.clone().unwrap_or_default();
     let head = paint(BOLD, &full(&key));
     let Some(rollout) = &service.rollout else {
-        return format!("{head} is as first applied: nothing was rolled out\n");
+        return format!("{head} has no rollout: it is unchanged since it was first applied\n");
     };
     let done = rollout.slots.iter().filter(|s| s.state == "done").count();
     let word = paint(crate::output::style::of_state(&rollout.state), &rollout.state);

@@ -39,12 +39,12 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
             let message = format!("the sealing key is not replaced after {}", age(after));
             return Err(Failure::new(Exit::TimedOut, message)
                 .lines(words)
-                .hint("the cluster goes on with it: the same command follows it; wait longer with --timeout"));
+                .hint("the cluster keeps working on it: the same command follows it; wait longer with --timeout"));
         }
         tokio::select! {
             () = sleep(POLL) => {}
             _ = &mut interrupt => {
-                let note = format!("stopped waiting; the cluster goes on with it. `{ctl} cluster rotate-key` follows it");
+                let note = format!("stopped waiting; the cluster continues. `{ctl} cluster rotate-key` follows it");
                 session.terminal.say(&paint(DIM, &note));
                 return Ok(Exit::Interrupted);
             }
@@ -79,14 +79,14 @@ fn progress(ctl: &str, now: &v1::RotateSealingKeyResponse) -> Vec<String> {
         _ => now.waits_for.iter().map(|server| lacks(ctl, server)).collect(),
     };
     if !now.problem.is_empty() {
-        lines.push(format!("it does not go on: {}", now.problem));
+        lines.push(format!("the rotation is stuck: {}", now.problem));
     }
     lines
 }
 
 fn lacks(ctl: &str, server: &v1::WaitsFor) -> String {
     if !server.away {
-        return waits(server, "take the new key in");
+        return waits(server, "store the new key");
     }
     let (name, id) = (named(server), &server.server);
     format!("waits for server {name}, which is away: bring it back, or `{ctl} server remove {id}`")
@@ -150,7 +150,7 @@ mod tests {
         let mut world = world(vec![stuck]);
         assert_eq!(world.ctl("cluster rotate-key --timeout 1ms").await, crate::exit::Exit::TimedOut.code());
         let notes = world.err.text();
-        assert!(notes.contains("it does not go on: content x does not authenticate"), "{notes}");
+        assert!(notes.contains("the rotation is stuck: content x does not authenticate"), "{notes}");
         assert!(notes.contains("the same command follows it"), "{notes}");
         assert_eq!(world.out.text(), "");
     }

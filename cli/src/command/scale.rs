@@ -21,7 +21,7 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
     for (text, replicas) in typed {
         let found = name::find(text, &scope, &snapshot)?;
         if found.slot.is_some() {
-            return Err(Failure::usage(format!("`{found}` is one slot; a service is scaled")));
+            return Err(Failure::usage(format!("`{found}` is one slot; only a whole service can be scaled")));
         }
         changes.push((found, replicas));
     }
@@ -49,7 +49,7 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
         }
         session.terminal.say(&format!("{total} container{} as asked", plural(total)));
     }
-    let note = "the next `ctl apply` sets the number of the Compose file again";
+    let note = "the next `ctl apply` restores the replica count from the Compose file";
     session.terminal.say(&paint(DIM, note));
     Ok(Exit::Done)
 }
@@ -59,7 +59,7 @@ fn empty_goal(project: &str) -> WaitGoal {
 }
 
 fn parse(text: &str) -> Result<(&str, u32), Failure> {
-    let wrong = || Failure::usage(format!("`{text}` is not SERVICE=N")).hint("write it such as `ctl scale web=3`");
+    let wrong = || Failure::usage(format!("`{text}` is not SERVICE=N")).hint("for example `ctl scale web=3`");
     let (name, number) = text.split_once('=').ok_or_else(wrong)?;
     let replicas: u32 = number.parse().map_err(|_| wrong())?;
     let max = proto::limits::REPLICAS_MAX;

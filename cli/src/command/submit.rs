@@ -84,7 +84,7 @@ async fn check_host_paths(client: &Client, loaded: &Loaded) -> Result<(), Failur
         return Ok(());
     }
     lines.push("  hint: put it there, or correct the path".to_owned());
-    Err(Failure::refused("what is to be mounted is missing; nothing was sent").at(lines))
+    Err(Failure::refused("a host path to mount is missing; nothing was sent").at(lines))
 }
 
 fn is_absent(path: &str) -> bool {

@@ -127,7 +127,7 @@ async fn an_unknown_outcome_is_its_own_exit_code() {
     let mut world = empty_world();
     world.script(|s| s.refusals.push_back(Status::deadline_exceeded("unknown outcome")));
     assert_eq!(world.ctl("apply").await, Exit::TimedOut.code());
-    assert!(world.err.text().contains("doing it again is safe"), "{}", world.err.text());
+    assert!(world.err.text().contains("it is safe to retry"), "{}", world.err.text());
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
 
 pub async fn revoke(session: &mut Session, id: &str) -> Result<Exit, Failure> {
     session.client().await?.revoke_token(id).await?;
-    session.terminal.say(&format!("token {id} revoked: nobody joins by it any more, who joined stays"));
+    session.terminal.say(&format!("token {id} revoked: those who already joined with it keep their access"));
     Ok(Exit::Done)
 }
 

@@ -255,7 +255,7 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
         WaitOutcome::Done(_) => Ok(Exit::Done),
         WaitOutcome::Interrupted => {
             session.terminal.say("");
-            session.terminal.say(&paint(DIM, &format!("stopped waiting; the cluster goes on with it. See `{ctl} ps`")));
+            session.terminal.say(&paint(DIM, &format!("stopped waiting; the cluster continues. See `{ctl} ps`")));
             Ok(Exit::Interrupted)
         }
         WaitOutcome::Superseded(words) => Err(Failure::refused(words).hint(format!("see `{ctl} get events`"))),
@@ -271,7 +271,7 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
             let see = if is_thing { format!("why {what}") } else { "ps".to_owned() };
             Err(Failure::new(Exit::TimedOut, message)
                 .lines(detail)
-                .hint(format!("the cluster goes on with it: see `{ctl} {see}`; wait longer with --timeout")))
+                .hint(format!("the cluster keeps working on it: see `{ctl} {see}`; wait longer with --timeout")))
         }
         WaitOutcome::Failed(troubles) => Err(failed(&ctl, &troubles)),
         WaitOutcome::RolledBack(taken) => Err(rolled_back(&ctl, &taken)),
@@ -280,7 +280,7 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
 
 fn rolled_back(ctl: &str, taken: &Rollback) -> Failure {
     let Rollback { release, to, trouble } = taken;
-    let message = format!("release {release} failed and was taken back, release {to} runs again: {}", trouble.reason);
+    let message = format!("release {release} failed and was rolled back, release {to} runs again: {}", trouble.reason);
     Failure::new(Exit::RolledBack, message)
         .lines(log_lines(trouble))
         .hint("fix the cause and apply again")

@@ -18,7 +18,7 @@ pub fn root(what: &str, hint: &str) -> Result<(), Failure> {
     if rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let why = "its resolver listens on port 53 and it mounts files for secrets";
+    let why = "it serves DNS on port 53 and mounts a tmpfs for secrets";
     Err(Failure::refused(format!("{what} needs root: {why}")).hint(hint))
 }
 

@@ -166,7 +166,7 @@ impl Cluster {
             error = self.server.lost() => error.into(),
             how = ended.wait_for(Option::is_some) => match how {
                 Ok(how) => anyhow!("{}", how.as_deref().unwrap_or("the agent ended")),
-                Err(_) => anyhow!("the agent's task ended without a word"),
+                Err(_) => anyhow!("the agent stopped unexpectedly"),
             },
         }
     }

@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// Starts `ctl dev --foreground-daemon` for this cluster, its output going to the log.
 pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
     let trouble = |what: &str, e: &std::io::Error| Failure::refused(format!("{what}: {e}"));
-    let program = std::env::current_exe().map_err(|e| trouble("ctl cannot find itself", &e))?;
+    let program = std::env::current_exe().map_err(|e| trouble("cannot find ctl's executable", &e))?;
     let open = |truncate: bool| {
         OpenOptions::new().create(true).write(true).truncate(truncate).append(!truncate).mode(0o600).open(home.log())
     };
@@ -57,7 +57,7 @@ pub fn leave_terminal() -> Result<(), Failure> {
     match rustix::process::setsid() {
         // EPERM: this process already leads its own process group.
         Ok(_) | Err(rustix::io::Errno::PERM) => Ok(()),
-        Err(e) => Err(Failure::refused(format!("cannot leave the terminal: {e}"))),
+        Err(e) => Err(Failure::refused(format!("cannot detach from the terminal: {e}"))),
     }
 }
 

@@ -140,7 +140,7 @@ pub async fn until(
                 .hint(format!("see {}", layout.log_file(role).display())));
         }
         if Instant::now() >= end {
-            return Err(Failure::new(Exit::TimedOut, format!("{what}: not within {} s: {why}", within.as_secs()))
+            return Err(Failure::new(Exit::TimedOut, format!("{what}: timed out after {} s: {why}", within.as_secs()))
                 .lines(log_tail(&layout.log_file(role)))
                 .hint(format!("see {}", layout.log_file(role).display())));
         }
@@ -154,7 +154,7 @@ pub async fn until(
 pub fn install(program: &Path) -> Result<(), Failure> {
     let installer = program.with_file_name("install");
     if !installer.is_file() {
-        return Err(Failure::refused("the units are not installed, and no installer is beside the program")
+        return Err(Failure::refused("the systemd units are not installed, and `install` is not next to this program")
             .hint("run this from the unpacked tarball, or use --dir DIR for plain processes"));
     }
     run(Command::new(&installer))

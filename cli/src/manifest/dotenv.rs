@@ -154,7 +154,7 @@ impl<'t> Reader<'t> {
         let remark = remark_in(line);
         let value = line[..remark.unwrap_or(line.len())].trim();
         if let Some((quote, inside)) = quotes_of_an_editor(value) {
-            let message = "the quotes here were turned by an editor and are taken as plain ones; to keep them, put plain ones around";
+            let message = "typographic quotes here are read as plain quotes; to keep them, wrap them in plain quotes";
             self.found.remarks.push((self.mark(start), message.to_owned()));
             let opening = value.chars().next().map_or(0, char::len_utf8);
             self.take(key, quote, start + opening, inside);
@@ -164,7 +164,7 @@ impl<'t> Reader<'t> {
             && remark[1..].starts_with(|c: char| c.is_alphanumeric())
         {
             let message =
-                format!("`{key}` is empty: `{}` after a space is a remark; write it in quotes", shorten(remark));
+                format!("`{key}` is empty: `{}` after a space is a comment; write it in quotes", shorten(remark));
             self.found.remarks.push((self.mark(start), message));
         }
         self.substitute(key, value.to_owned(), start, value);
@@ -347,7 +347,7 @@ mod tests {
         check("A= # later\nB=\"a # b\" # c\nC=1\t#x # y", &[("A", ""), ("B", "a # b"), ("C", "1")]);
         let found = read("A=1\nB = #fff\n");
         let said: Vec<_> = found.remarks.iter().map(|(at, text)| format!("{}:{} {text}", at.line, at.col)).collect();
-        assert_eq!(said, ["2:5 `B` is empty: `#fff` after a space is a remark; write it in quotes"]);
+        assert_eq!(said, ["2:5 `B` is empty: `#fff` after a space is a comment; write it in quotes"]);
     }
 
     #[test]

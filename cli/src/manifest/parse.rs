@@ -37,7 +37,7 @@ fn check(text: &str) -> Result<(), Fault> {
     let is_junk = |c: char| (c.is_control() && !matches!(c, '\t' | '\n' | '\r' | '\u{85}')) || c == '\u{feff}';
     if let Some(at) = text.find(is_junk) {
         let code = text[at..].chars().next().map_or(0, u32::from);
-        let message = format!("the control character U+{code:04X} cannot stand in YAML");
+        let message = format!("the control character U+{code:04X} is not allowed in YAML");
         return Err(Fault::new(mark_after(&text[..at]), message, "is this a text file?"));
     }
     Ok(())
@@ -83,7 +83,7 @@ fn turned_quote_before(text: &str, line: u32) -> Option<(u32, char)> {
 
 fn plain_words(error: &ScanError) -> String {
     match error.kind() {
-        ErrorKind::MappingValueNotAllowed | ErrorKind::InvalidColonPlacement => "a `:` cannot stand here".into(),
+        ErrorKind::MappingValueNotAllowed | ErrorKind::InvalidColonPlacement => "a `:` is not allowed here".into(),
         ErrorKind::SimpleKeyExpected | ErrorKind::InvalidSimpleKey => "a key needs a `:` on its line".into(),
         ErrorKind::UnclosedQuotedScalar => "a quote is not closed".into(),
         ErrorKind::InvalidQuotedScalarIndent => {
@@ -239,11 +239,7 @@ impl Builder {
 
     fn alias(&mut self, id: usize, at: Mark) -> Result<(), Fault> {
         let Some((node, weight)) = self.anchors.get(&id) else {
-            return Err(Fault::new(
-                at,
-                "this alias stands inside the value it names",
-                "an alias copies a finished value",
-            ));
+            return Err(Fault::new(at, "this alias is inside the value it refers to", "aliases cannot be recursive"));
         };
         if self.open.len() + weight.depth > MANIFEST_MAX_DEPTH {
             return Err(too_deep(at));

@@ -61,7 +61,8 @@ fn from_directory(cx: &mut Context<'_>) -> Option<ProjectName> {
         directory.chars().filter(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_')).collect();
     let fitting = fitting.trim_start_matches(['-', '_']);
     if fitting.is_empty() {
-        let message = format!("the directory `{}` gives no name to the project", cx.dir(Mark::default()).display());
+        let message =
+            format!("cannot derive a project name from the directory `{}`", cx.dir(Mark::default()).display());
         cx.fault(Fault::new(Mark::default(), message, HINT));
         return None;
     }

@@ -45,8 +45,7 @@ pub fn yaml(text: &str) -> Result<CorrectedText<'_>, Fault> {
             lines.line(number, line);
         }
         meant.remarks.extend(lines.turned.map(|at| {
-            let message =
-                "the quotes here were turned by an editor and are taken as plain ones; to keep them, write '“...”'";
+            let message = "typographic quotes here are read as plain quotes; to keep them, write '“...”'";
             (at, message.to_owned())
         }));
         meant.text = Cow::Owned(lines.out);
@@ -70,13 +69,13 @@ pub fn without_fences(text: &str) -> Result<CorrectedText<'_>, Fault> {
         [one] if is_blank(&lines[one + 1..]) => 0..one,
         [one, ..] => {
             let at = place(one + 1);
-            let message = format!("lines that begin with {FENCE} surround more than one text");
+            let message = format!("the file has more than one {FENCE} code block");
             return Err(Fault::new(at, message, "keep only the lines of the file itself"));
         }
     };
     let outside = |n: &usize| !inside.contains(n) && !fences.contains(n) && !lines[*n].trim().is_empty();
     let remarks = (0..lines.len()).find(outside).map(|n| {
-        let message = format!("only what stands between the lines with {FENCE} is read, this is not");
+        let message = format!("this text is outside the {FENCE} code block and is ignored");
         (place(n + 1), message)
     });
     let line = |(n, line): (usize, &&str)| if inside.contains(&n) { (*line).to_owned() } else { "\n".to_owned() };

@@ -127,7 +127,7 @@ impl Page {
         if shown.len() < all.len() {
             self.line(DIM, &format!("      and {} more; -o wide shows all", all.len() - shown.len()));
         } else if answer.cut {
-            self.line(DIM, "      and so on: further steps are not foreseen");
+            self.line(DIM, "      and so on: further steps are not predicted");
         }
         self.elsewhere(&elsewhere);
     }

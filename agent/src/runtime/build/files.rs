@@ -39,7 +39,7 @@ pub enum FilesError {
     #[error("{path} cannot be read: {cause}; exclude it in .dockerignore if it is not needed")]
     Read { path: PathBuf, cause: io::Error },
     /// BuildKit closed the stream.
-    #[error("the engine gave up")]
+    #[error("the Docker Engine closed the file transfer")]
     Gone,
 }
 

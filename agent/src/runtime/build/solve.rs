@@ -276,7 +276,7 @@ fn cause(words: &str, frontend: Option<&str>) -> String {
     let repository = |image: &str| image.split(['@', ':']).next().unwrap_or_default().to_owned();
     match frontend.filter(|image| words.contains(&repository(image))) {
         Some(image) => format!(
-            "its first lines ask for the frontend image `{image}`, which cannot be had: {words}; without `# syntax=` the engine's own frontend is used"
+            "the Dockerfile asks for the frontend image `{image}`, which cannot be pulled: {words}; without `# syntax=` the engine's own frontend is used"
         ),
         None => words.to_owned(),
     }
@@ -370,6 +370,6 @@ ulimit=nofile=1:2"#;
             assert_eq!(cause(words, frontend), expect);
         }
         let said = cause(pull, Some("docker/dockerfile:1"));
-        assert!(said.starts_with("its first lines ask for the frontend image `docker/dockerfile:1`"), "{said}");
+        assert!(said.starts_with("the Dockerfile asks for the frontend image `docker/dockerfile:1`"), "{said}");
     }
 }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::PoisonError;
 use std::time::Duration;
 
-const EVENTS: &str = "tell how a container ended";
+const EVENTS: &str = "read a container's exit events";
 /// How long after a container's `FinishedAt` its exit event may be dated.
 const TOLD_WITHIN_MS: u64 = 1_000;
 /// Cache size; the cache is cleared when full.

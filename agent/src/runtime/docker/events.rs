@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-const EVENTS: &str = "announce events";
+const EVENTS: &str = "stream events";
 /// Events buffered while the consumer is busy.
 const BACKLOG: usize = 1024;
 /// Only state changes: our health checks would flood the stream with `exec_*` events.

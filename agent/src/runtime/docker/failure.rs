@@ -171,7 +171,7 @@ pub fn pull_cause(words: &str) -> String {
         (&["denied", "unauthorized", "authentication required"], "check the name, and whether it needs credentials"),
         (
             &["dial tcp", "no such host", "i/o timeout", "connection refused", "server misbehaving", "client.timeout"],
-            "check this node's way to the registry, or load the image here with `docker load`",
+            "check that this node can reach the registry, or load the image here with `docker load`",
         ),
     ];
     let remedy = remedies.iter().find(|(signs, _)| signs.iter().any(|sign| lower.contains(sign)));

@@ -11,7 +11,7 @@ use proto::spec::ContainerSpec;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-const INFO: &str = "describe itself";
+const INFO: &str = "get engine info";
 const IMAGE: &str = "inspect an image";
 const PULL: &str = "pull an image";
 const LIST: &str = "list images";
@@ -141,8 +141,7 @@ impl DockerRuntime {
             match tokio::time::timeout(silence, progress.next()).await {
                 // Report a failed pull, not an unknown outcome: no container state is in doubt.
                 Err(_) => {
-                    let cause =
-                        format!("nothing came of it for {} s; its registry is slow or silent", silence.as_secs());
+                    let cause = format!("no progress for {} s; the registry is slow or unreachable", silence.as_secs());
                     return Err(RuntimeError::Pull { image: reference.to_owned(), cause });
                 }
                 Ok(None) => return Ok(()),

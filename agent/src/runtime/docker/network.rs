@@ -62,7 +62,7 @@ impl DockerRuntime {
         attached: HashMap<String, EndpointResource>,
     ) -> Result<String, RuntimeError> {
         let name = identity.network_name();
-        tracing::warn!(network = name, containers = attached.len(), "its bridge is gone: it is made again");
+        tracing::warn!(network = name, containers = attached.len(), "the bridge was deleted; recreating the network");
         let limit = self.deadlines().make;
         for id in attached.keys() {
             let request = NetworkDisconnectRequest { container: id.clone(), force: Some(true) };

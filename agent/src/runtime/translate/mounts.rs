@@ -193,7 +193,7 @@ pub fn made_otherwise(assignment: &Assignment, wanted: &WantedVolume, found: &Vo
         let name = &wanted.name;
         format!(
             "volume `{name}` was made with another driver or other options and stays as it is; \
-             `docker volume rm {name}`, once nothing uses it, lets it be made anew, without its data"
+             `docker volume rm {name}`, once nothing uses it, deletes its data so that it can be recreated"
         )
     })
 }

@@ -79,7 +79,7 @@ impl Assembly<'_, '_> {
         let target = self.target(field)?;
         if way.len() > EXTENDS_MAX_DEPTH {
             let message = format!("more than {EXTENDS_MAX_DEPTH} services extend each other");
-            self.cx.problem(target.at, message, "write their keys together");
+            self.cx.problem(target.at, message, "shorten the chain by merging some of them");
             return None;
         }
         let document = match &target.file {
@@ -107,7 +107,7 @@ impl Assembly<'_, '_> {
             return;
         }
         let names: Vec<&str> = way.iter().map(|(_, name)| name.as_str()).collect();
-        let message = format!("`extends` goes in a circle: {} -> {}", names.join(" -> "), target.service);
+        let message = format!("`extends` has a cycle: {} -> {}", names.join(" -> "), target.service);
         self.cx.problem(target.at, message, "remove one of them");
     }
 

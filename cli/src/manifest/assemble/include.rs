@@ -78,7 +78,7 @@ impl Assembly<'_, '_> {
             let path = self.local(written, *at)?;
             if including.contains(&path) {
                 let names = including.iter().chain([&path]).map(|p| self.shown(p).to_string());
-                let message = format!("`include` goes in a circle: {}", names.collect::<Vec<_>>().join(" -> "));
+                let message = format!("`include` has a cycle: {}", names.collect::<Vec<_>>().join(" -> "));
                 self.cx.problem(*at, message, "remove one of them");
                 return None;
             }
@@ -201,7 +201,7 @@ fn section_of<'n>(root: &'n mut Node, section: &str, at: Mark) -> Option<&'n mut
 fn conflict(cx: &mut Context<'_>, section: &str, own: &Entry, other: &Entry, included: Mark) {
     let at = if own.at.file == included.file { own.at } else { included };
     let (here, there) = (cx.elsewhere(own.at, at), cx.elsewhere(other.at, at));
-    let message = format!("`{section}.{}` is written twice, and differently: {here} and {there}", shorten(&own.key));
+    let message = format!("`{section}.{}` has two different definitions: {here} and {there}", shorten(&own.key));
     let hint = "rename one of them; to change what is included, write `path: [FILE, OVERRIDE]` in `include`";
     cx.problem(at, message, hint);
 }

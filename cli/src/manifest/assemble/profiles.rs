@@ -73,7 +73,7 @@ fn say(cx: &mut Context<'_>, left_out: &[(String, Mark, Vec<String>)], services_
         for (name, at, profiles) in left_out {
             cx.understood(format!("services.{}", shorten(name)), *at);
             let profiles = profiles.join("` nor `");
-            cx.remark(*at, format!("left out with all its keys: its profile `{profiles}` is not active"));
+            cx.remark(*at, format!("this service is skipped: its profile `{profiles}` is not active"));
         }
         return;
     }
@@ -83,12 +83,12 @@ fn say(cx: &mut Context<'_>, left_out: &[(String, Mark, Vec<String>)], services_
         names.push_str(&format!(", and {} more", left_out.len() - SHOWN));
     }
     if is_all {
-        let message = format!("no service is left, as no profile of theirs is active: {names}");
+        let message = format!("no service has an active profile: {names}");
         cx.problem(services_at, message, "use `--profile NAME`, or COMPOSE_PROFILES");
     } else {
         cx.remark(
             *first,
-            format!("left out, as no profile of theirs is active (`--profile NAME` takes them in): {names}"),
+            format!("skipped services without an active profile (enable them with `--profile NAME`): {names}"),
         );
     }
 }

@@ -30,7 +30,7 @@ fn names(cx: &mut Context<'_>, services: &[Service]) {
     let mut taken: BTreeMap<String, &ServiceName> = BTreeMap::new();
     for service in services {
         if let Some(other) = taken.insert(service.name.in_dns().into_owned(), &service.name) {
-            let message = format!("`{}` and `{other}` are the same name to those who ask for it", service.name);
+            let message = format!("`{}` and `{other}` are the same name in DNS, which ignores case", service.name);
             cx.problem(service.at, message, "rename one of them");
         }
     }
@@ -136,11 +136,7 @@ fn circle<'s>(cx: &mut Context<'_>, path: impl Iterator<Item = &'s ServiceName>,
         names.splice(CIRCLE_SHOWN / 2..names.len() - CIRCLE_SHOWN / 2, ["..."]);
     }
     names.push(back_to.as_str());
-    cx.problem(
-        at,
-        format!("`depends_on` goes in a circle: {}", names.join(" -> ")),
-        "remove one of these dependencies",
-    );
+    cx.problem(at, format!("`depends_on` has a cycle: {}", names.join(" -> ")), "remove one of these dependencies");
 }
 
 /// Rejects `depends_on` conditions that can never be met. A service whose completion is awaited defaults to run once.
@@ -186,6 +182,6 @@ fn restarts(cx: &mut Context<'_>, services: &mut [Service]) {
     silent.iter_mut().for_each(|s| s.spec.restart = RestartPolicy::UnlessComplete {});
     let Some(first) = silent.first() else { return };
     let names: Vec<&str> = silent.iter().map(|s| s.name.as_str()).collect();
-    let told = "start again unless they end with 0 (no `restart`)";
+    let told = "no `restart`, so restarted unless they exit with 0";
     cx.remark(first.at, format!("{told}: {}", names.join(", ")));
 }

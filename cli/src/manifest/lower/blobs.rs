@@ -39,7 +39,7 @@ fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(Or
         return None;
     }
     let mut keys = cx.map(field)?;
-    for (key, why) in [("name", "it is known by its key"), ("labels", "nothing asks for them")] {
+    for (key, why) in [("name", "its key is used as the name"), ("labels", "these labels are not stored")] {
         if let Some(f) = keys.take(key) {
             cx.notice(f.at, format!("`{}` has no effect: {why}", f.path));
         }
@@ -49,7 +49,7 @@ fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(Or
         && (matches!(f.node.value, Value::Map(_)) || cx.boolean(&f) == Some(true))
     {
         is_said = true;
-        let message = format!("`{}`: there is none outside of a project, as there is none without Swarm", f.path);
+        let message = format!("`{}`: external configs and secrets are not supported", f.path);
         cx.problem(f.at, message, &format!("write {wanted} instead"));
     }
     is_said |= kind == BlobKind::Secret && keys.has("content");
@@ -221,7 +221,7 @@ fn surprise(kind: BlobKind, bytes: &[u8]) -> Option<String> {
     let has_windows_ends = !bytes.contains(&0) && bytes.windows(2).any(|pair| pair == b"\r\n");
     if has_windows_ends && bytes.starts_with(b"#!") {
         return Some(
-            "is a script with Windows line ends (CRLF): no kernel starts it; save it with line ends of Unix".into(),
+            "is a script with Windows line ends (CRLF): it will not run; save it with Unix line ends (LF)".into(),
         );
     }
     let mut found = Vec::new();
@@ -240,7 +240,7 @@ fn surprise(kind: BlobKind, bytes: &[u8]) -> Option<String> {
         _ if has_windows_ends => found.push("has Windows line ends (CRLF)"),
         _ => {}
     }
-    (!found.is_empty()).then(|| format!("{}, which programs read as a part of it", found.join(" and ")))
+    (!found.is_empty()).then(|| format!("{}, which programs will read as part of the content", found.join(" and ")))
 }
 
 pub fn content(

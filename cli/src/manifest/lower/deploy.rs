@@ -46,7 +46,8 @@ pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
         deploy.mode = mode(cx, &mut keys);
         if deploy.mode == ServiceMode::Global {
             for field in count.iter().chain(&scale) {
-                let message = format!("`{}` beside `mode: global`: there is one container on each node", field.path);
+                let message =
+                    format!("`{}` conflicts with `mode: global`, which runs one container per node", field.path);
                 cx.problem(field.at, message, "remove it, or write `mode: replicated`");
             }
         }
@@ -97,8 +98,7 @@ fn endpoint_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
     let Some(field) = keys.take("endpoint_mode") else { return };
     match cx.text(&field) {
         Some("vip") => {
-            let text =
-                format!("`{}: vip` is taken as dnsrr: names answer the addresses of all ready tasks", field.path);
+            let text = format!("`{}: vip` is taken as dnsrr: service names resolve to all ready tasks", field.path);
             cx.notice(field.at, text);
         }
         Some("dnsrr") | None => {}
@@ -127,14 +127,14 @@ fn resources(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) {
         if exceeds(deploy.reservations.memory_bytes, deploy.limits.memory_bytes) {
             cx.problem(
                 field.at,
-                format!("`{}` sets aside more memory than the limit allows", field.path),
+                format!("`{}` reserves more memory than the limit allows", field.path),
                 "lower it, or raise the limit",
             );
         }
         if exceeds(deploy.reservations.cpu_millis, deploy.limits.cpu_millis) {
             cx.problem(
                 field.at,
-                format!("`{}` sets aside more processors than the limit allows", field.path),
+                format!("`{}` reserves more processors than the limit allows", field.path),
                 "lower it, or raise the limit",
             );
         }

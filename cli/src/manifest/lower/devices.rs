@@ -67,7 +67,7 @@ fn device(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Device> {
     let target = target.unwrap_or_else(|| source.clone());
     let permissions = permissions.unwrap_or_else(|| "rwm".to_owned());
     if !(is_path && is_permissions(&permissions) || is_cdi_name(&source)) {
-        let message = format!("`{}`: `{}` is no device of the host", item.path, shorten(&source));
+        let message = format!("`{}`: `{}` is not a valid device", item.path, shorten(&source));
         cx.problem(item.at, message, "write absolute paths and letters of rwm, such as `/dev/fuse:/dev/fuse:rwm`");
         return None;
     }

@@ -49,7 +49,7 @@ fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
             let name = shorten(&name);
             cx.remark(
                 at,
-                format!("the variable `{name}` has no value here: the container has none, nor the image's own"),
+                format!("the variable `{name}` has no value: it is unset in the container, even if the image sets it"),
             );
         }
         variables.insert(name, value);
@@ -119,7 +119,7 @@ fn env_file(cx: &mut Context<'_>, field: &Field<'_>) -> Option<EnvFile> {
         Some(format) => {
             cx.problem(
                 format.node.at,
-                format!("`{}` knows only raw", format.path),
+                format!("`{}` supports only `raw`", format.path),
                 "remove it for the format of Compose",
             );
             false

@@ -65,7 +65,7 @@ pub fn pull_policy(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> PullPolicy {
         Some("never") => PullPolicy::Never,
         Some("build") if is_built => PullPolicy::Never,
         Some("build") => {
-            let message = format!("`{}: build`, and there is no `build`", field.path);
+            let message = format!("`{}: build` needs a `build` section", field.path);
             cx.problem(field.node.at, message, "write `build`, or another policy");
             PullPolicy::Never
         }

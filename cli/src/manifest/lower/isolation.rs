@@ -134,7 +134,7 @@ fn security_option(cx: &mut Context<'_>, item: &Field<'_>) -> Option<String> {
             None
         }
         _ => {
-            let message = format!("`{}`: `{}` is no security option", item.path, shorten(text));
+            let message = format!("`{}`: `{}` is not a security option", item.path, shorten(text));
             let hint =
                 "write no-new-privileges:true, seccomp=FILE, apparmor=PROFILE, label=... or systempaths=unconfined";
             cx.problem(item.node.at, message, hint);
@@ -183,8 +183,8 @@ fn device_rules(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
         if is_good {
             rules.push(rule);
         } else {
-            let message = format!("`{}`: `{}` is no rule of the device cgroup", field.path, shorten(&rule));
-            cx.problem(at, message, "write such as `c 1:3 mr`");
+            let message = format!("`{}`: `{}` is not a device cgroup rule", field.path, shorten(&rule));
+            cx.problem(at, message, "for example `c 1:3 mr`");
         }
     }
     rules
@@ -210,7 +210,7 @@ fn namespace(cx: &mut Context<'_>, field: &Field<'_>, choices: &[(&str, Namespac
     let hint = format!("write {}, or remove it", words.join(", "));
     if text.starts_with("service:") || text.starts_with("container:") {
         let message =
-            format!("`{}: {}` is not supported: the two may be on different nodes", field.path, shorten(text));
+            format!("`{}: {}` is not supported: the containers may be on different nodes", field.path, shorten(text));
         cx.problem(field.node.at, message, &hint);
     } else {
         cx.problem(field.node.at, format!("`{}`: there is no `{}`", field.path, shorten(text)), &hint);
@@ -232,7 +232,7 @@ fn network_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> bool {
                 if keys.has(key) {
                     cx.problem(
                         field.at,
-                        format!("`{}: none` leaves nothing for `{key}`", field.path),
+                        format!("`{}: none` cannot be combined with `{key}`", field.path),
                         "keep one of them",
                     );
                 }
@@ -245,11 +245,11 @@ fn network_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> bool {
             return false;
         }
         "host" => (
-            "names and published ports lead to a task's own address, and there it has none",
+            "DNS and published ports need each task to have its own address",
             "remove it; to bind a port of the host, write it in `ports` with `mode: host`",
         ),
         other if other.starts_with("service:") || other.starts_with("container:") => {
-            ("the two may be on different nodes", "remove it: services reach each other by name")
+            ("the containers may be on different nodes", "remove it: services reach each other by name")
         }
         _ => ("there is no such mode", "write none, or remove it"),
     };

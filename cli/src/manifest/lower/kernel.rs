@@ -76,7 +76,7 @@ fn is_zero(field: &Field<'_>) -> bool {
 fn agree<T: PartialEq>(cx: &mut Context<'_>, field: &Field<'_>, short: Option<T>, long: &mut Option<T>, name: &str) {
     let Some(short) = short else { return };
     if long.as_ref().is_some_and(|long| *long != short) {
-        cx.problem(field.at, format!("`{}` and `{name}` say different things", field.path), "keep one of them");
+        cx.problem(field.at, format!("`{}` and `{name}` have different values", field.path), "keep one of them");
     }
     *long = Some(short);
 }
@@ -105,7 +105,7 @@ fn soft_limit(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) -> O
     if deploy.limits.memory_bytes.is_some_and(|limit| bytes > limit) {
         cx.problem(
             field.at,
-            format!("`{}` sets aside more memory than the limit allows", field.path),
+            format!("`{}` reserves more memory than the limit allows", field.path),
             "lower it, or raise the limit",
         );
     }
@@ -172,7 +172,7 @@ fn micros(cx: &mut Context<'_>, field: &Field<'_>, min: u64, max: u64) -> Option
     })?;
     if us != 0 && !(min..=max).contains(&us) {
         let most = if max >= i64::MAX as u64 { String::new() } else { format!(" and at most {max}") };
-        let message = format!("`{}`: {us} microseconds are out of range, at least {min}{most} are", field.path);
+        let message = format!("`{}`: {us} microseconds is out of range; use at least {min}{most}", field.path);
         cx.problem(field.node.at, message, "");
         return None;
     }
@@ -185,7 +185,7 @@ fn cpu_set(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
         let is_part = |part: &str| part.split_once('-').map_or(is_number(part), |(a, b)| is_number(a) && is_number(b));
         match s.text.split(',').all(is_part) {
             true => Ok(s.text.clone()),
-            false => Err("write them such as `0-3` or `0,2`".to_owned()),
+            false => Err("for example `0-3` or `0,2`".to_owned()),
         }
     })
 }

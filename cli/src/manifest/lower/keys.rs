@@ -13,7 +13,7 @@ pub const SERVICE: NotYet = &[
     ("credential_spec", "it is for Windows containers: remove it"),
     ("isolation", "it is for Windows containers: remove it"),
     ("models", MODELS),
-    ("provider", "it has Compose start a plugin, and nodes have no Compose: run the service itself"),
+    ("provider", "it needs a Compose plugin, which nodes do not have: run the service itself"),
 ];
 
 pub const BUILD: NotYet = &[("isolation", "it is for Windows containers: remove it")];

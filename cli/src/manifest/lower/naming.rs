@@ -45,7 +45,7 @@ fn servers(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<IpAddr> {
             Ok(address) => servers.push(address),
             Err(_) => {
                 let message = format!("`{}`: `{}` is not an IP address", field.path, shorten(&text));
-                cx.problem(at, message, "write such as `192.0.2.53`");
+                cx.problem(at, message, "for example `192.0.2.53`");
             }
         }
     }
@@ -76,7 +76,7 @@ fn options(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
         if is_good {
             options.push(text);
         } else {
-            let message = format!("`{}`: `{}` is no option of a resolver", field.path, shorten(&text));
+            let message = format!("`{}`: `{}` is not a resolver option", field.path, shorten(&text));
             cx.problem(at, message, "see `man resolv.conf`");
         }
     }
@@ -187,12 +187,8 @@ pub fn external_links(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
             cx.notice(field.at, message);
         } else {
             let (name, alias) = (shorten(name), shorten(alias));
-            let message = format!("`{}`: `{name}` gets no further name `{alias}` here", field.path);
-            cx.problem(
-                at,
-                message,
-                &format!("write `SERVICE.PROJECT` of what `{name}` is, where `{alias}` is used now"),
-            );
+            let message = format!("`{}`: `{name}` cannot be given the alias `{alias}`", field.path);
+            cx.problem(at, message, &format!("refer to `{name}` as `SERVICE.PROJECT` instead of `{alias}`"));
         }
     }
 }

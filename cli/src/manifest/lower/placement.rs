@@ -34,7 +34,7 @@ pub fn placement(cx: &mut Context<'_>, field: &Field<'_>, mode: ServiceMode) -> 
     }
     let most = keys.take("max_replicas_per_node");
     if let Some(field) = most.as_ref().filter(|_| mode == ServiceMode::Global) {
-        let message = format!("`{}` beside `mode: global`: there is one container on each node", field.path);
+        let message = format!("`{}` conflicts with `mode: global`, which runs one container per node", field.path);
         cx.problem(field.at, message, "remove it, or write `mode: replicated`");
     }
     let most = most.and_then(|f| cx.whole(&f, 0, REPLICAS_MAX.into()));

@@ -78,7 +78,7 @@ fn spread(cx: &mut Context<'_>, item: &Field<'_>, text: &Text, like: &PortSpec) 
         return Some(vec![PortSpec { target: *text.target.start(), among, ..like.clone() }]);
     }
     if host != inside {
-        let message = format!("`{}` publishes {host} ports for {inside} inside", item.path);
+        let message = format!("`{}` maps {host} host ports to {inside} container ports", item.path);
         cx.problem(item.node.at, message, "write ranges of the same length, or a single port");
         return None;
     }
@@ -146,7 +146,7 @@ fn long(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Vec<PortSpec>> {
     let protocol = keys.take("protocol").and_then(|f| cx.word(&f, "tcp or udp", |s| protocol_of(&s.text)));
     let mode = keys.take("mode").and_then(|f| mode(cx, &f)).unwrap_or_default();
     if let Some(field) = keys.take("app_protocol") {
-        cx.notice(field.at, format!("`{}` has no effect: connections are forwarded as they come", field.path));
+        cx.notice(field.at, format!("`{}` has no effect: connections are forwarded unchanged", field.path));
     }
     keys.finish(cx, &[]);
     let Some(target) = target else {

@@ -85,8 +85,10 @@ pub fn policy(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(RestartPolicy,
         }
     };
     if let (Some(attempts), RestartPolicy::Always) = (&attempts, policy) {
-        let text =
-            format!("`{}` has no effect without `condition: on-failure`: restarts go on, ever slower", attempts.path);
+        let text = format!(
+            "`{}` has no effect without `condition: on-failure`: restarts continue with backoff",
+            attempts.path
+        );
         cx.notice(attempts.at, text);
     }
     Some((policy, field.at))

@@ -66,9 +66,10 @@ fn config(cx: &mut Context<'_>, field: &Field<'_>, may_roll_back: bool) -> Optio
 
 fn per_mille(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u32> {
     cx.word(field, "a number from 0 to 1", |scalar| {
-        let ratio: f64 = scalar.text.parse().map_err(|_| "write a share of the slots, such as `0.25`".to_owned())?;
+        let ratio: f64 =
+            scalar.text.parse().map_err(|_| "write a fraction of the replicas, such as `0.25`".to_owned())?;
         if !(0.0..=1.0).contains(&ratio) {
-            return Err("write a share of the slots, such as `0.25`".to_owned());
+            return Err("write a fraction of the replicas, such as `0.25`".to_owned());
         }
         Ok((ratio * 1000.0).round() as u32)
     })
@@ -81,7 +82,7 @@ fn failure_action(cx: &mut Context<'_>, field: &Field<'_>, may_roll_back: bool) 
         "continue" => Some(FailureAction::Continue),
         "rollback" if may_roll_back => Some(FailureAction::Rollback),
         other => {
-            let message = format!("`{}`: `{}` is no action", field.path, super::super::tree::shorten(other));
+            let message = format!("`{}`: `{}` is not a failure action", field.path, super::super::tree::shorten(other));
             cx.problem(field.node.at, message, &format!("write {words}"));
             None
         }
@@ -93,7 +94,7 @@ fn order(cx: &mut Context<'_>, field: &Field<'_>) -> Option<UpdateOrder> {
         "start-first" => Some(UpdateOrder::StartFirst),
         "stop-first" => Some(UpdateOrder::StopFirst),
         other => {
-            let message = format!("`{}`: `{}` is no order", field.path, super::super::tree::shorten(other));
+            let message = format!("`{}`: `{}` is not an update order", field.path, super::super::tree::shorten(other));
             cx.problem(field.node.at, message, "write `start-first` or `stop-first`");
             None
         }

@@ -39,7 +39,7 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Vo
     let (driver, driver_opts, labels) = (keys.take("driver"), keys.take("driver_opts"), keys.take("labels"));
     if external {
         for written in [&driver, &driver_opts, &labels].into_iter().flatten() {
-            let message = format!("`{}` says nothing of an external volume", written.path);
+            let message = format!("`{}` cannot be set on an external volume", written.path);
             cx.problem(written.at, message, "remove it: an external volume is neither made nor changed");
         }
     }

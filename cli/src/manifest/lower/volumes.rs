@@ -67,8 +67,8 @@ pub fn memory(cx: &mut Context<'_>, service: &mut Fields<'_>, mounts: &[(Mount, 
             continue;
         }
         if let Some(wrong) = options.split(',').find(|option| !option.is_empty() && !is_tmpfs_option(option)) {
-            let message = format!("`{}`: `{}` is no option of a tmpfs", field.path, shorten(wrong));
-            cx.problem(at, message, "write such as `size=64m,mode=1777,noexec`");
+            let message = format!("`{}`: `{}` is not a tmpfs option", field.path, shorten(wrong));
+            cx.problem(at, message, "for example `size=64m,mode=1777,noexec`");
             continue;
         }
         let is_taken = mounts.iter().any(|(mount, _)| comparable(&mount.target) == comparable(target));
@@ -179,7 +179,7 @@ impl Options {
                     "`{}`: `nocopy` and `subpath` are for named volumes, propagation is for host paths",
                     item.path
                 );
-                cx.problem(item.at, message, "remove what does not belong to it");
+                cx.problem(item.at, message, "remove the options that do not fit this mount type");
                 None
             }
         }
@@ -204,7 +204,7 @@ fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Optio
             }
             other => {
                 let message = format!("`{}`: the option `{}` is not supported yet", item.path, shorten(other));
-                cx.problem(item.node.at, message, "ro, rw, nocopy and propagation such as rslave are");
+                cx.problem(item.node.at, message, "use ro, rw, nocopy, or a propagation mode such as rslave");
             }
         }
     }
@@ -369,8 +369,8 @@ fn image_subpath(cx: &mut Context<'_>, mount: &mut Fields<'_>) -> Option<String>
 fn subpath(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     let path = cx.filled_text(field)?;
     if path.starts_with('/') || path.split('/').any(|part| part == "..") {
-        let message = format!("`{}`: `{}` is not a path within it", field.path, shorten(path));
-        cx.problem(field.node.at, message, "write it without `/` at its begin and without `..`");
+        let message = format!("`{}`: `{}` is not a valid subpath", field.path, shorten(path));
+        cx.problem(field.node.at, message, "write a relative path without `..`");
         return None;
     }
     Some(path.to_owned())

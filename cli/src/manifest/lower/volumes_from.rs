@@ -21,7 +21,7 @@ pub fn volumes_from(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Decl
     for (text, at) in cx.text_list(&field).unwrap_or_default() {
         let (name, access) = text.split_once(':').unwrap_or((&text, "rw"));
         if name == "container" {
-            let message = format!("`{}`: `{}` is no service of this project", field.path, shorten(&text));
+            let message = format!("`{}`: `{}` is not a service of this project", field.path, shorten(&text));
             cx.problem(
                 at,
                 message,
@@ -49,7 +49,7 @@ pub fn apply(cx: &mut Context<'_>, services: &mut [Service]) {
         let Some(ready) = ready else {
             let Some(stuck) = services.get_mut(at) else { return };
             for from in std::mem::take(&mut stuck.volumes_from) {
-                let message = format!("`volumes_from` goes in a circle by way of `{}`", from.service);
+                let message = format!("`volumes_from` has a cycle through `{}`", from.service);
                 cx.problem(from.at, message, "name the volumes in `volumes` of each service");
             }
             continue;
@@ -74,7 +74,7 @@ fn take_over(cx: &mut Context<'_>, services: &mut [Service], to: usize, from: &V
     if nameless.is_some() || !all.iter().any(is_shared) {
         let what = match nameless {
             Some(mount) => format!("the volume of `{}` at `{}` has no name", from.service, shorten(&mount.target)),
-            None => format!("`{}` mounts no volume that the file names; its image's are not known here", from.service),
+            None => format!("`{}` mounts no volumes in this file, and its image's cannot be shared", from.service),
         };
         cx.problem(from.at, format!("`volumes_from`: {what}"), "name the volume, and mount it in both services");
         return;

@@ -34,7 +34,7 @@ fn what_cannot_be_known_is_named_with_its_line() {
         (PLAIN.replace('ë', "\u{1}").into_bytes(), "compose.yaml:5:35: the control character U+0001"),
         (b"services:\n  web:\n    image: caf\xe9\n".to_vec(), "compose.yaml:3:15: the byte 0xe9 is not UTF-8 text"),
         (b"s\0e\0r\0v\0".to_vec(), "compose.yaml:1:1: this is UTF-16 without a byte-order mark"),
-        (b"```\na: 1\n```\nor\n```\na: 2\n```".to_vec(), "compose.yaml:1:1: lines that begin with ``` surround"),
+        (b"```\na: 1\n```\nor\n```\na: 2\n```".to_vec(), "compose.yaml:1:1: the file has more than one ```"),
         (
             "services:\n  web:\n    image: \"nginx”\n".into(),
             "compose.yaml:4:1: this is not YAML: a quote is not closed",
@@ -54,5 +54,5 @@ fn what_is_changed_is_said_once() {
     let text = "services:\n  web:\n    image: a\n    restart: always\n    labels: {a: “x”, b: “y”}\n";
     let loaded = world().load(text).expect("it is accepted");
     assert_eq!(notices(&loaded).lines().count(), 1, "{}", notices(&loaded));
-    assert!(notices(&loaded).starts_with("compose.yaml:5:17: the quotes here were turned by an editor"));
+    assert!(notices(&loaded).starts_with("compose.yaml:5:17: typographic quotes here are read as plain quotes"));
 }

@@ -32,7 +32,7 @@ fn volumes_of_another_service_are_named_here_too() {
     assert!(nameless.contains("the volume of `b` at `/data` has no name"), "{nameless}");
     let circle =
         refused("services:\n  a:\n    image: a\n    volumes_from: [b]\n  b:\n    image: a\n    volumes_from: [a]\n");
-    assert!(circle.contains("goes in a circle"), "{circle}");
+    assert!(circle.contains("has a cycle"), "{circle}");
 }
 
 #[test]

@@ -101,7 +101,7 @@ fn a_long_circle_is_shown_by_its_ends() {
         (0..100).map(|n| format!("  s{n}: {{image: a, depends_on: [s{}]}}\n", (n + 1) % 100)).collect();
     assert_eq!(
         refusal(format!("services:\n{services}")),
-        "compose.yaml:101:32: `depends_on` goes in a circle: s0 -> s1 -> s2 -> s3 -> s4 -> s5 -> ... -> s94 -> s95 -> s96 -> s97 -> s98 -> s99 -> s0\n  hint: remove one of these dependencies\n"
+        "compose.yaml:101:32: `depends_on` has a cycle: s0 -> s1 -> s2 -> s3 -> s4 -> s5 -> ... -> s94 -> s95 -> s96 -> s97 -> s98 -> s99 -> s0\n  hint: remove one of these dependencies\n"
     );
 }
 

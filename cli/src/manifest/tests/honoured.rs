@@ -161,7 +161,7 @@ fn declared_volumes_and_networks() {
     assert_eq!(got["volumes"]["ext"], json!({"docker_name": "ext", "external": true, "labels": {}}));
     assert_eq!(
         notices(&loaded),
-        "compose.yaml:2:3: start again unless they end with 0 (no `restart`): a, b, c\n\
+        "compose.yaml:2:3: no `restart`, so restarted unless they exit with 0: a, b, c\n\
          compose.yaml:14:1: networks are honoured as names: traffic between them is not separated yet\n\
          compose.yaml:15:11: `networks.front.driver` has no effect: the cluster has a network of its own\n\
          compose.yaml:15:27: `networks.front.name` has no effect: the network is known by its key\n"
@@ -235,10 +235,10 @@ fn restart_policies_of_deploy() {
     assert_eq!(
         notices(&loaded(&format!("services:\n  web:\n    image: a\n{}", indented(keys)))),
         "compose.yaml:4:5: `services.web.restart` has no effect beside `deploy.restart_policy`\n\
-         compose.yaml:6:7: `services.web.deploy.endpoint_mode: vip` is taken as dnsrr: names answer the addresses of all ready tasks\n\
+         compose.yaml:6:7: `services.web.deploy.endpoint_mode: vip` is taken as dnsrr: service names resolve to all ready tasks\n\
          compose.yaml:7:24: `services.web.deploy.restart_policy.delay` has no effect: the first restart is at once, later ones back off from 100 ms to 60 s\n\
          compose.yaml:7:35: `services.web.deploy.restart_policy.window` has no effect: failures count until a task was ready for a while\n\
-         compose.yaml:7:47: `services.web.deploy.restart_policy.max_attempts` has no effect without `condition: on-failure`: restarts go on, ever slower\n\
+         compose.yaml:7:47: `services.web.deploy.restart_policy.max_attempts` has no effect without `condition: on-failure`: restarts continue with backoff\n\
          compose.yaml:8:33: `services.web.deploy.placement.constraints[0]` has no effect: every node is a worker, servers run no tasks\n"
     );
 }
@@ -433,8 +433,8 @@ fn notices_say_what_is_otherwise() {
          compose.yaml:7:5: `attach` has no meaning on a cluster: use `ctl logs -f`\n\
          compose.yaml:8:5: `develop` is read by Compose only: files are not watched\n\
          compose.yaml:9:14: `services.web.command` is not read by a shell: `|` is passed on as it is; for a shell write [\"sh\", \"-c\", \"...\"]\n\
-         compose.yaml:11:22: `services.web.ports[0].app_protocol` has no effect: connections are forwarded as they come\n\
-         compose.yaml:12:19: the variable `NOPE` has no value here: the container has none, nor the image's own\n\
+         compose.yaml:11:22: `services.web.ports[0].app_protocol` has no effect: connections are forwarded unchanged\n\
+         compose.yaml:12:19: the variable `NOPE` has no value: it is unset in the container, even if the image sets it\n\
          compose.yaml:13:16: the variable `GONE` is not set: taken as empty\n"
     );
 }
