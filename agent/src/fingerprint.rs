@@ -27,7 +27,7 @@ pub fn fingerprint(id: NodeId, engine: Option<&EngineInfo>, labels: &BTreeMap<St
     }
 }
 
-/// What the engine and this agent can do.
+/// The features of Docker and of this agent, as advertised to the scheduler.
 fn features(engine: Option<&EngineInfo>) -> BTreeSet<String> {
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
     features.insert(FEATURE_PREPARE.to_owned());

@@ -30,7 +30,7 @@ pub enum Action {
     },
     /// Remove a named volume on the operator's request.
     RemoveVolume {
-        /// Its name in Docker.
+        /// The volume's name in Docker.
         name: String,
     },
 }

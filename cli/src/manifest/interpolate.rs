@@ -1,7 +1,7 @@
-//! Substitution of variables in values: `$VAR`, `${VAR}`, `${VAR:-default}`, `${VAR-default}`, `${VAR:?message}`, `${VAR?message}`,
-//! `${VAR:+text}`, `${VAR+text}`, `$$` (Compose Specification, section 12).
+//! Variable interpolation in values (Compose Specification, section 12): `$VAR`, `${VAR}`, `$$`, and `${VAR:-default}`,
+//! `${VAR:?message}` and `${VAR:+text}`, each also without the colon.
 //!
-//! Never touches keys and never reads the environment itself. Used on the tree by `load` and on env files by `dotenv`.
+//! Never touches keys or reads the environment itself. Used for manifests and env files.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -144,7 +144,7 @@ fn files(request: &CreateRequest) -> Result<Vec<(String, String)>, RuntimeError>
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WantedVolume {
     pub name: String,
-    /// It must exist already; we never make it.
+    /// The volume must already exist; we never create it.
     pub external: bool,
     /// The volume's key in the manifest; `name` is its name in Docker.
     pub key: String,

@@ -1,6 +1,6 @@
-//! `deploy.update_config`, `deploy.rollback_config` and the parts of `x-wherry` about updates (Compose Deploy Specification).
+//! `update_config`, `rollback_config` (Compose Deploy Specification) and `x-wherry.update`.
 //!
-//! Never rolls anything out. Called by `deploy` and `service`.
+//! Called by `deploy` and `service`.
 
 use proto::limits::REPLICAS_MAX;
 use proto::spec::{Collision, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec};

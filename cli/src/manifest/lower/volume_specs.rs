@@ -1,6 +1,6 @@
-//! Volumes as the top level declares them: their names, labels, drivers and options (Compose Specification, section 07).
+//! Top-level `volumes`: names, labels, drivers and options (Compose Specification, section 07).
 //!
-//! Never asks whether a node has the driver or allows what it mounts: the node does. Called by `lower`.
+//! Drivers and permissions are checked on the node, not here. Called by `lower`.
 
 use std::collections::BTreeMap;
 
