@@ -1,7 +1,6 @@
-//! Projection: whom a change of State can concern, so that nobody else looks at it.
+//! Computes which nodes a State change may affect, so that only their assignments are recomputed.
 //!
-//! Says too much rather than too little: who is named may have no news. Cheap where little moved. Called by `dispatcher` and
-//! by the simulator.
+//! Conservative: a listed node may turn out unchanged. Cheap for small changes. Used by `dispatcher` and the simulator.
 
 use proto::assignment::Desired;
 use proto::id::NodeId;
@@ -12,28 +11,25 @@ use std::sync::Arc;
 use super::model::Service;
 use super::state::State;
 
-/// What a change of State can mean for agents.
+/// Which data sent to agents may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeImpact {
-    /// Whose assignment sets may differ, apart from their revision.
+    /// The nodes whose assignment sets may differ in more than their revision.
     pub sets: AffectedNodes,
     /// The endpoint table may differ, apart from its revision.
     pub names: bool,
 }
 
-/// Whose assignment sets may differ.
+/// The nodes whose assignment sets may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AffectedNodes {
-    /// Everybody's.
     All,
-    /// Those of these nodes.
     These(BTreeSet<NodeId>),
 }
 
 // === impl AffectedNodes ===
 
 impl AffectedNodes {
-    /// Is it one of them?
     pub fn has(&self, node: NodeId) -> bool {
         match self {
             AffectedNodes::All => true,
@@ -42,7 +38,7 @@ impl AffectedNodes {
     }
 }
 
-/// What the way from one State to a later one can mean for agents.
+/// Diffs two States to find which assignment sets, and whether the endpoint table, may have changed.
 pub fn news(before: &State, after: &State) -> ChangeImpact {
     let moved = before.cluster() != after.cluster() || before.epoch() != after.epoch();
     if moved || before.version() != after.version() {
@@ -53,13 +49,13 @@ pub fn news(before: &State, after: &State) -> ChangeImpact {
         names = true;
         // Every node forwards every published port.
         all |= forwarded(old) != forwarded(new);
-        // Their restarts and checks are their service's.
+        // Assignments include the service's restart policy and health check.
         nodes.extend(old.or(new).into_iter().flat_map(|service| after.tasks_of(&service.key)).map(|task| task.node));
     }
     for task in State::tasks_moved(before, after).flatten().flatten() {
         names = true;
         nodes.insert(task.node);
-        // How long the one before it in its slot may drain depends on whether it waits for that.
+        // The old task's drain time depends on whether a prepared replacement is waiting for it.
         if task.desired == Desired::Prepare {
             nodes.extend(after.tasks_of(&task.service).filter(|other| other.slot == task.slot).map(|other| other.node));
         }

@@ -1,7 +1,7 @@
-//! What the names of images mean, and for how long: a release keeps the image that it began with.
+//! Image pinning: a release keeps the image that its tag first resolved to.
 //!
-//! Another one is a change, and comes only by an apply: when the name was given to another image on the service's nodes, by a
-//! build, a load or a pull, or when `pull_policy: always` finds another in the registry. Pure. Called by `api` and `images`.
+//! Only an apply changes the image: when a build, load or pull has moved the tag on the service's nodes, or when
+//! `pull_policy: always` finds a new digest in the registry. Pure. Called by `api` and `images`.
 
 use proto::id::{NodeId, ServiceKey, TaskId};
 use proto::image_name::is_same_repository;
@@ -10,51 +10,50 @@ use proto::spec::{ContainerSpec, MountSource, PullPolicy};
 use super::model::{Service, Task};
 use super::state::{IMAGES, State};
 
-/// Which image it is, whatever its name means: one of both is set.
+/// Identifies an image by content. Exactly one field is set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PinnedImage {
     /// Docker's id, of an image that is in no registry.
     pub id: String,
-    /// Its digest in its registry.
+    /// The registry digest.
     pub digest: String,
 }
 
-/// An image as a node has it.
+/// An image in a node's local store.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NodeImage {
-    /// Docker's id.
     pub id: String,
-    /// Its digest in the registry of its name, empty when it did not come from there.
+    /// The registry digest; empty for an image that was not pulled.
     pub digest: String,
     /// When it was built, in milliseconds since 1970.
     pub created_ms: u64,
 }
 
-/// What is known when a name is looked up.
+/// The inputs for resolving a service's image tag.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ImageCandidates {
-    /// What the release has.
+    /// The image that the current release is pinned to.
     pub present: Option<PinnedImage>,
-    /// What the name means on the nodes that were asked.
+    /// The images that the tag points to on the queried nodes.
     pub named: Vec<NodeImage>,
-    /// The release's image on those nodes.
+    /// The currently pinned image as found on the queried nodes.
     pub running: Vec<NodeImage>,
-    /// What the name means in its registry, if it was asked and answered.
+    /// The tag's digest in the registry, if it was queried and responded.
     pub in_registry: Option<String>,
-    /// The cluster has more than one node: names may be left over from times when the service was elsewhere.
+    /// With several nodes, a node's tag may be stale from an earlier time when the service ran there.
     pub has_several_nodes: bool,
 }
 
 // === impl PinnedImage ===
 
 impl PinnedImage {
-    /// That of a container's spec.
+    /// The image that a container spec is pinned to, if any.
     pub fn of(spec: &ContainerSpec) -> Option<PinnedImage> {
         let fixed = PinnedImage { id: spec.image_id.clone(), digest: spec.image_digest.clone() };
         (fixed != PinnedImage::default()).then_some(fixed)
     }
 
-    /// By its digest, which other nodes can pull; else by its id.
+    /// Pins by digest if there is one, since other nodes can pull that; otherwise by id.
     fn from_seen(seen: &NodeImage) -> PinnedImage {
         if seen.digest.is_empty() {
             PinnedImage { id: seen.id.clone(), digest: String::new() }
@@ -67,7 +66,7 @@ impl PinnedImage {
         (!self.id.is_empty() && self.id == seen.id) || (!self.digest.is_empty() && self.digest == seen.digest)
     }
 
-    /// Writes it into a spec.
+    /// Pins `spec` to this image.
     pub fn fix(&self, spec: &mut ContainerSpec) {
         spec.image_id.clone_from(&self.id);
         spec.image_digest.clone_from(&self.digest);
@@ -75,7 +74,7 @@ impl PinnedImage {
 }
 
 impl ImageCandidates {
-    /// Which image the next release has; `None`: nobody can say before a node has pulled it.
+    /// The image to pin in the next release; `None` if it is unknown until a node pulls it.
     pub fn meaning(&self, policy: PullPolicy) -> Option<PinnedImage> {
         if policy == PullPolicy::Always {
             // A registry that does not answer changes nothing.
@@ -96,7 +95,7 @@ impl ImageCandidates {
     }
 }
 
-/// The tasks whose nodes can say what unsettled services are made from: one for each service.
+/// For each service with an unpinned image, one ready task whose node can report which image it uses.
 pub fn unsettled(state: &State) -> Vec<(ServiceKey, TaskId, NodeId)> {
     if state.version() < IMAGES {
         return Vec::new();
@@ -113,7 +112,7 @@ fn can_say(service: &Service, task: &Task) -> bool {
     task.generation == service.generation && task.spec_hash == service.spec_hash && task.status.is_ready()
 }
 
-/// The images, by Docker's id with their names in registries, that neither a kept release nor a task has.
+/// Given (id, repo digests) pairs, returns the ids of images that no retained release or task uses.
 pub fn unused(state: &State, images: Vec<(String, Vec<String>)>) -> Vec<String> {
     if state.version() < IMAGES {
         return Vec::new();
@@ -127,7 +126,7 @@ pub fn unused(state: &State, images: Vec<(String, Vec<String>)>) -> Vec<String> 
     left.into_iter().map(|(id, _)| id).collect()
 }
 
-/// Whether a container may be made from this image, or mount its files. Of one that is not settled only the name is known.
+/// Whether the container might run or mount this image. Unpinned images are matched by repository name.
 fn may_be(container: &ContainerSpec, id: &str, digests: &[String]) -> bool {
     let mounts = container.mounts.iter().any(|mount| match &mount.source {
         MountSource::Image { reference, .. } => {
@@ -170,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_name_keeps_its_image_until_somebody_gives_it_another() {
-        // What the release has; the name on nodes; the release's image on them; nodes; what the next release has.
+        // Columns: pinned image; tag on the nodes; pinned image on the nodes; node count; expected pin.
         for (present, named, running, nodes, expect) in [
             ("", "a//1", "", 1, "id a"),
             ("", "a/A/1", "", 1, "digest A"),
@@ -178,13 +177,13 @@ mod tests {
             ("", "", "", 1, ""),
             ("id a", "a//1", "a//1", 1, "id a"),
             ("id a", "", "a//1", 1, "id a"),
-            // Built anew, or an earlier build named so again.
+            // Rebuilt, or an older build was retagged.
             ("id a", "b//2", "a//1", 1, "id b"),
             ("id b", "a//1", "b//2", 1, "id a"),
-            // Pushed since: it is the same.
+            // Pushed to a registry since, but still the same image.
             ("id a", "a/A/1", "a/A/1", 1, "id a"),
             ("digest A", "b/B/2", "a/A/1", 1, "digest B"),
-            // A node that had an older one before the service came there.
+            // A node has a stale tag from before the service moved there.
             ("digest B", "a/A/1", "b/B/2", 2, "digest B"),
             ("digest B", "b/B/2 a/A/1", "b/B/2 b/B/2", 2, "digest B"),
             ("digest B", "b/B/2 c//3", "b/B/2 b/B/2", 2, "id c"),
@@ -215,7 +214,7 @@ mod tests {
             (spec("db:1", "", "sha256:2"), false, false),
             (spec("db:1", "sha256:a", ""), true, true),
             (spec("db@sha256:1", "", ""), true, false),
-            // Not settled: it may be any of that name.
+            // Not pinned, so any image of that repository may be in use.
             (spec("db:1", "", ""), true, true),
             (spec("web:1", "", ""), false, true),
         ] {

@@ -1,4 +1,4 @@
-//! Who was heard when: the leader's memory of heartbeats, never in the log.
+//! Node leases, renewed by heartbeats. Kept only in the leader's memory, never in the Raft log.
 //!
 //! Pure: `now` is an argument. The leader's task owns it; `reconcile` reads it.
 
@@ -12,28 +12,28 @@ use super::state::State;
 
 /// Grace after a stop that was announced as an upgrade, in milliseconds.
 pub const UPGRADE_GRACE_MS: u64 = 300_000;
-/// What a new leader grants every node for finding it, in milliseconds.
+/// Extra lease time that a new leader gives every node to reconnect.
 pub const RECONNECT_ALLOWANCE_MS: u64 = 10_000;
 
-/// Leases of all nodes. One that ran out while this leader listened is over: only the node's own word begins another.
+/// The lease expiry of each node. Once a lease has been found expired, only a heartbeat can renew it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leases {
     until: BTreeMap<NodeId, Time>,
-    /// When they were judged last, by a leader that had listened until then.
+    /// When the leases were last checked for expiry.
     judged_at: Time,
 }
 
 // === impl Leases ===
 
 impl Leases {
-    /// At the start of a term: every node that is up has a lease and the time to find the new leader. A lost one has none.
+    /// A new leader's leases: every node that is up gets one, with extra time to reconnect.
     pub fn new_term(state: &State, now: Time) -> Leases {
         let mut leases = Leases { until: BTreeMap::new(), judged_at: now };
         leases.meet(state, now);
         leases
     }
 
-    /// Nodes that joined since this term began get their first lease when they are first seen; one that was removed has none.
+    /// Grants a first lease to nodes that are up and have none, and drops the leases of removed nodes.
     pub fn meet(&mut self, state: &State, now: Time) {
         for removed in state.removed_nodes() {
             self.until.remove(removed);
@@ -43,14 +43,14 @@ impl Leases {
         }
     }
 
-    /// A heartbeat came.
+    /// Renews a node's lease on a heartbeat.
     pub fn heard(&mut self, node: NodeId, now: Time) {
         let until = self.until.entry(node).or_insert(now);
         *until = now.after_ms(LEASE_MS);
     }
 
-    /// Its connection closed, but its host answers. The connection of a dead host closes, too, once somebody gives it up:
-    /// that is no sign of life.
+    /// Grants a grace period when a connection closes, since the agent may be restarting. An expired lease is not
+    /// revived, because a dead host's connection also closes eventually.
     pub fn closed(&mut self, node: NodeId, now: Time, announced_upgrade: bool) {
         let grace = if announced_upgrade { UPGRADE_GRACE_MS } else { CLOSED_GRACE_MS };
         if let Some(until) = self.until.get_mut(&node).filter(|until| **until > self.judged_at) {
@@ -58,8 +58,8 @@ impl Leases {
         }
     }
 
-    /// To be called before judging: a loop that was itself late by a heartbeat renews all leases first that were kept when it
-    /// last judged, because silence may have been its own.
+    /// Call before checking for expiry. If the leader's loop is more than a heartbeat late, it may have missed
+    /// heartbeats itself, so all leases that were valid at the last check are extended.
     pub fn observe_loop(&mut self, now: Time, expected: Time) {
         if now.since_ms(expected) > HEARTBEAT_MS {
             for until in self.until.values_mut().filter(|until| **until > self.judged_at) {
@@ -69,12 +69,12 @@ impl Leases {
         self.judged_at = now;
     }
 
-    /// Is its lease kept? A node that is lost and was not heard in this term has none.
+    /// Whether the node has an unexpired lease.
     pub fn is_kept(&self, node: NodeId, now: Time) -> bool {
         self.until.get(&node).is_some_and(|until| now < *until)
     }
 
-    /// When its lease ends.
+    /// When the node's lease expires.
     pub fn ends(&self, node: NodeId) -> Option<Time> {
         self.until.get(&node).copied()
     }

@@ -1,4 +1,4 @@
-//! What became of a command. There are no errors in the engine: a refusal is an outcome.
+//! The result of applying a command. The engine has no errors: a rejection is an ordinary outcome.
 
 use proto::id::{NodeId, ProjectName, ServerId, ServiceKey, ServiceName};
 use proto::identity::Subject;
@@ -8,46 +8,39 @@ use serde::{Deserialize, Serialize};
 use super::model::node::CLOSED_GRACE_MS;
 use super::words::span;
 
-/// What became of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// State is as asked; `changed` says whether it was not before.
+    /// Success. `changed` is false if State was already as requested.
     Done {
-        /// The revision after it.
         revision: Revision,
         changed: bool,
     },
     /// A project was applied.
     Project {
-        /// The revision after it.
         revision: Revision,
         release: u64,
         changed: bool,
         services: Vec<(ServiceName, ServiceChange)>,
-        /// What the operator should know.
+        /// Warnings to show to the operator.
         notices: Vec<String>,
     },
     /// A plan was applied, change by change.
     Plan {
-        /// The revision after it.
         revision: Revision,
         /// How many changes were accepted.
         accepted: u32,
-        /// The others: index in the plan, and what no longer held.
+        /// The rejected changes: index in the plan, and reason.
         rejected: Vec<(u32, String)>,
     },
-    /// A node was removed with all that it held.
+    /// A node was removed, along with its tasks and volume records.
     NodeRemoved {
-        /// The revision after it.
         revision: Revision,
-        /// How many tasks it had.
         tasks: u32,
         /// The volumes that were on it, as `PROJECT/NAME`.
         volumes: Vec<String>,
     },
     Enrolled {
-        /// The revision after it.
         revision: Revision,
         subject: Subject,
     },
@@ -60,16 +53,16 @@ pub enum Outcome {
 #[serde(rename_all = "snake_case")]
 pub enum ServiceChange {
     Created,
-    /// It gets new containers.
+    /// The service's containers are replaced.
     Replaced,
-    /// It changes without new containers.
+    /// The spec changes, but the containers stay.
     Updated,
     Unchanged,
     Removed,
 }
 
 impl ServiceChange {
-    /// The word on the wire and on screens.
+    /// The name used in the API and in output.
     pub fn as_str(self) -> &'static str {
         match self {
             ServiceChange::Created => "created",
@@ -85,19 +78,15 @@ impl ServiceChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum Rejection {
-    /// The spec is not acceptable.
     #[error("{}", .0.first().map_or_else(String::new, ToString::to_string))]
     Inadmissible(Vec<FieldProblem>),
-    /// There is no such project.
     #[error("project `{0}` does not exist")]
     NoProject(ProjectName),
-    /// There is no such service.
     #[error("service `{0}` does not exist")]
     NoService(ServiceKey),
-    /// There is no such node.
     #[error("node {0} is not registered")]
     NoNode(NodeId),
-    /// It is heard, and runs something.
+    /// The node cannot be removed because it is up and has tasks.
     #[error(
         "node {node} answers and has {}: stop its agent there first (`systemctl stop wherry-agent`), and remove the node once \
          it is lost, {} later",
@@ -105,113 +94,97 @@ pub enum Rejection {
         span(CLOSED_GRACE_MS)
     )]
     NodeInUse {
-        /// Which node, by its host's name.
+        /// The node's hostname.
         node: String,
-        /// How many it has.
         tasks: u32,
     },
     #[error("node {0} was removed from this cluster")]
     NodeRemoved(NodeId),
-    /// It is being deleted.
     #[error("project `{0}` is being deleted; apply it again once it is gone")]
     Deleting(ProjectName),
-    /// Somebody else was faster.
+    /// A concurrent apply changed the project.
     #[error("project `{project}` is at release {present}, not {expected} as expected; read it again and decide anew")]
     ReleaseMoved {
         project: ProjectName,
         present: u64,
-        /// Where the caller thought it was.
+        /// The release that the caller expected.
         expected: u64,
     },
-    /// Somebody else labelled it first.
+    /// The node's labels were changed concurrently.
     #[error(
         "the labels of node {node} are at revision {present}, not {expected} as expected; read them again and decide anew"
     )]
     LabelsMoved {
-        /// Which node, by its host's name.
+        /// The node's hostname.
         node: String,
         present: Revision,
-        /// Where the caller thought they were.
+        /// The revision that the caller expected.
         expected: Revision,
     },
-    /// The outcome of this request was forgotten: it may have been done, and is not done again.
+    /// The request id is too old to deduplicate. It may already have been applied, so it is not applied now.
     #[error("the outcome of this request is no longer known; look at the present state before asking again")]
     Forgotten,
-    /// Its number is one that no client can have yet.
+    /// The timestamp in the request id is too far in the future.
     #[error(
         "the clock of who asks is {} ahead of the cluster's: set the clock of that host right, or those of the servers",
         span(*seconds * 1_000)
     )]
-    FromFuture {
-        /// By so much, in seconds.
-        seconds: u64,
-    },
-    /// A cluster is bootstrapped once.
+    FromFuture { seconds: u64 },
     #[error("this cluster is already bootstrapped")]
     AlreadyBootstrapped,
-    /// Nothing of the service is being rolled out, or not as the caller thinks.
+    /// The requested pause, resume or undo is not possible.
     #[error("{service}: {problem}")]
     NoRollout {
         service: ServiceKey,
-        /// What is not so, and what to do.
+        /// The reason, and what to do instead.
         problem: String,
     },
-    /// All subnets are given away.
     #[error("the container range has no free subnet for another node")]
     RangeExhausted,
-    /// There is no such token.
     #[error(
         "there is no join token {0:016x}: it was revoked, or never was one of this cluster; make one with `ctl token create`"
     )]
     NoToken(u64),
-    /// The secret is another.
     #[error(
         "the join token is not genuine: its secret is not that of token {0:016x}; make one with `ctl token create`"
     )]
     WrongSecret(u64),
-    /// Nobody joins by it any more.
+    /// The join token has expired or is used up.
     #[error("join token {id:016x} {why}; make another with `ctl token create`")]
-    TokenOver {
-        id: u64,
-        /// What is the matter.
-        why: String,
-    },
-    /// It is for somebody else.
+    TokenOver { id: u64, why: String },
+    /// The join token is for a different kind of identity.
     #[error("join token {id:016x} is not for {}; make one with `ctl token create {kind}`", with_article(kind))]
     TokenKind {
         id: u64,
-        /// Who came with it.
+        /// The kind of identity that tried to enrol.
         kind: String,
     },
-    /// Somebody else is known under that name.
+    /// The name or id is already enrolled with a different key.
     #[error("{subject} is known with another key, and a token alone does not take its place; {remedy}")]
     Taken { subject: Subject, remedy: String },
-    /// There is nobody of that name.
     #[error("{0} is not enrolled")]
     NoIdentity(Subject),
-    /// There is no such server.
     #[error(
         "server {0} is not known, or was removed; one that was removed comes back with an empty data directory and a new join token"
     )]
     NoServer(ServerId),
-    /// There is an authority.
     #[error("this cluster has its authority already")]
     AuthorityFounded,
-    /// Nothing is sealed yet whose key could be replaced.
+    /// A key rotation was requested before the cluster's CA exists.
     #[error(
         "this cluster has no authority yet, so that nothing shows which sealing key is in use; try again in a moment"
     )]
     NotFounded,
-    /// It was sealed with a key that is gone.
+    /// The content was encrypted with a retired sealing key.
     #[error("it was sealed with key {0}, which another one has taken the place of; try again")]
     KeyRetired(String),
-    /// There is no such rotation, or it is not that far.
+    /// The command does not match the current rotation's key or phase.
     #[error("the sealing key is not being replaced by key {0}, or not in this way now")]
     NoKeyRotation(String),
-    /// A server could not open what would be sealed.
+    /// The new sealing key cannot be used yet, because this server could not decrypt with it.
     #[error("server {0} has not said that it has the new sealing key")]
     KeyNotSpread(ServerId),
-    /// Something would be lost.
+    /// The old sealing key cannot be retired yet, because data is still encrypted with it.
     #[error("something is still sealed with key {0}")]
     StillSealed(String),
     /// The State is older than the command needs.

@@ -1,4 +1,4 @@
-//! Times and exits as people read them.
+//! Formats durations and exit statuses for users.
 
 use proto::revision::Wall;
 use proto::task_state::TaskStatus;
@@ -31,7 +31,7 @@ pub(crate) fn exit_words(status: &TaskStatus) -> String {
     if status.oom_killed {
         words.push_str(", killed for memory");
     }
-    // An agent that knows no more than the code says the code once more.
+    // Skip the agent's message if it only repeats the exit code.
     let says_more = |code: i32| status.message != format!("exited with code {code}");
     if !status.message.is_empty() && status.exit_code.is_none_or(says_more) {
         words.push_str(": ");
@@ -40,7 +40,7 @@ pub(crate) fn exit_words(status: &TaskStatus) -> String {
     words
 }
 
-/// Codes above 128 are signals, by the shells' custom: those that people meet.
+/// Names the signal for common exit codes of the form 128 + signal.
 fn signal_words(code: i32) -> &'static str {
     match code {
         129 => " (SIGHUP)",

@@ -1,6 +1,6 @@
-//! Are these labels of a node acceptable? Limits of keys, of values and of their number.
+//! Validates node labels: key syntax, value size and label count.
 //!
-//! Of an operator's labels only: what an agent says of itself is its own matter. Never quotes a value.
+//! Applies only to labels set by operators, not to an agent's own. Errors never quote a value.
 
 use proto::limits::{NODE_LABEL_KEY_MAX_BYTES, NODE_LABEL_VALUE_MAX_BYTES, NODE_LABELS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::problem;
 use crate::outcome::FieldProblem;
 
-/// Everything that is wrong with a change of the labels that a node has; empty when it is acceptable.
+/// Returns all problems with a change to a node's labels; empty if it is valid.
 pub fn admit(
     present: &BTreeMap<String, String>,
     set: &BTreeMap<String, String>,
@@ -47,7 +47,7 @@ fn wrong_value(key: &str, value: &str) -> Option<FieldProblem> {
     has_control.then(|| problem(&field(key), "its value has a control character", "write it on one line"))
 }
 
-/// Where a label stands; what is no key may be long, and anything.
+/// The field path for errors. The key may be invalid, so it is truncated and stripped of control characters.
 fn field(key: &str) -> String {
     let plain = key.chars().map(|c| if c.is_control() { ' ' } else { c });
     format!("labels.{}", plain.take(NODE_LABEL_KEY_MAX_BYTES).collect::<String>())

@@ -1,6 +1,6 @@
-//! Global services in words: node by node, what is asked for there, and why not where it is not.
+//! Explains a global service node by node: where it should run, and why it does not.
 //!
-//! Pure. Asks the filters that place. Called by `explain` and `why`.
+//! Pure. Uses the scheduler's own filters. Called by `explain` and `why`.
 
 use proto::id::Slot;
 
@@ -11,10 +11,10 @@ use crate::placement::{FreeCapacity, filter};
 use crate::reconcile::{SlotSet, slot_of};
 use crate::state::State;
 
-/// Nodes told one by one at most; of the others only how many there are.
+/// Maximum nodes listed individually; the rest are only counted.
 const NODES_TOLD: usize = 20;
 
-/// Nothing is asked for, because no node is one where the service may be.
+/// Explains why no node is eligible for the service.
 pub(super) fn nowhere(state: &State, service: &Service) -> String {
     NoNode::judge(state, service, None).in_a_line()
 }
@@ -33,7 +33,7 @@ pub(super) fn node_by_node(state: &State, service: &Service) -> Vec<String> {
     lines
 }
 
-/// The service is to have a task on the node and has none.
+/// Whether the service should have a task on this node but has none.
 pub(super) fn lacks_its_task(state: &State, service: &Service, node: &Node) -> bool {
     SlotSet::of(state, service).contains(slot_of(node)) && !has_task(state, service, node)
 }
@@ -42,7 +42,7 @@ fn has_task(state: &State, service: &Service, node: &Node) -> bool {
     state.tasks_in(&service.key, slot_of(node)).any(|t| t.is_wanted() && t.node == node.info.id)
 }
 
-/// What there is to say of one node; `None`: its task is ready.
+/// Describes the service's problem on one node; `None` if its task there is ready or complete.
 fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
     let slot = slot_of(node);
     let here = state.tasks_in(&service.key, slot).filter(|t| t.node == node.info.id);
@@ -74,7 +74,7 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
     )
 }
 
-/// The answer of `ctl why` for a slot that is not asked for; `None`: it is.
+/// The answer of `ctl why` for a slot that should have no task; `None` if it should have one.
 pub(super) fn not_asked_for(state: &State, service: &Service, set: &SlotSet, slot: Slot) -> Option<Explanation> {
     if set.contains(slot) {
         return None;

@@ -1,6 +1,6 @@
-//! The answer of `ctl why` for a project: what is not as wanted, service by service, with its cause and what follows.
+//! The answer of `ctl why` for a project: cause and next step for each service that is not in its desired state.
 //!
-//! Pure. What it says of a service is what `ctl why` says of that service. Called by `api`.
+//! Pure. Reuses the explanations of the individual services. Called by `api`.
 
 use proto::id::ProjectName;
 use proto::revision::Wall;
@@ -10,7 +10,7 @@ use crate::model::{Origin, Project, Service};
 use crate::state::State;
 use crate::words::ago;
 
-/// A project in a word: that of its worst service.
+/// A project's status and reason, taken from its worst service.
 pub fn judge(state: &State, project: &Project) -> Judgement {
     if project.deletion.is_some() {
         return word("deleting", "its services are being removed");
@@ -21,7 +21,7 @@ pub fn judge(state: &State, project: &Project) -> Judgement {
     word(of_worst(judged.state), reason)
 }
 
-/// The word of `judge`, from those of all services of the project.
+/// The same status as `judge`, from service statuses that are already computed.
 pub fn in_a_word<'a>(project: &Project, services: impl Iterator<Item = &'a str>) -> &'a str {
     match services.min_by_key(|word| rank(word)) {
         _ if project.deletion.is_some() => "deleting",
@@ -30,7 +30,7 @@ pub fn in_a_word<'a>(project: &Project, services: impl Iterator<Item = &'a str>)
     }
 }
 
-/// A project whose worst service is this.
+/// Maps the worst service's status to the project's.
 fn of_worst(service: &str) -> &str {
     match service {
         "waiting" | "updating" => "starting",
@@ -39,7 +39,7 @@ fn of_worst(service: &str) -> &str {
     }
 }
 
-/// How bad it is, the worst first.
+/// The severity of a service status; lower is worse.
 fn rank(state: &str) -> usize {
     const ORDER: [&str; 10] = [
         "failed",
@@ -81,7 +81,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
         origin(project),
         ago(project.applied_at, wall),
     );
-    // Of a single one the cause and what follows say it all.
+    // With only one troubled service, `cause` and `next` already cover it.
     let told_below = if troubled.len() > 1 { troubled.as_slice() } else { &[] };
     let detail = told_below.iter().flat_map(|(judged, service)| of_service(state, judged, service, wall)).collect();
     let (cause, next) = match troubled.first() {
@@ -94,7 +94,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     Some(Explanation { now, cause, next, detail })
 }
 
-/// Cause and next of a service, with its name in front.
+/// A service's `cause` and `next` lines, prefixed with its name.
 fn told(state: &State, service: &Service, wall: Wall) -> (String, String) {
     let of = super::why(state, &service.key, None, wall).unwrap_or_default();
     let name = &service.key.service;
@@ -103,7 +103,7 @@ fn told(state: &State, service: &Service, wall: Wall) -> (String, String) {
     (named(of.cause), named(of.next))
 }
 
-/// A service that is not as wanted, in two or three lines.
+/// The detail lines for a service that is not in its desired state.
 fn of_service(state: &State, judged: &Judgement, service: &Service, wall: Wall) -> Vec<String> {
     let of = super::why(state, &service.key, None, wall).unwrap_or_default();
     let ready = super::counts(state, service).ready;
@@ -111,7 +111,7 @@ fn of_service(state: &State, judged: &Judgement, service: &Service, wall: Wall) 
     vec![head, format!("  {}", of.cause), format!("  next: {}", of.next)]
 }
 
-/// What made the present release.
+/// The operation that created the current release.
 fn origin(project: &Project) -> &'static str {
     match project.releases.last().map(|release| &release.origin) {
         Some(Origin::Scaled { .. }) => "scaled",

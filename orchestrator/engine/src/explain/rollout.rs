@@ -1,6 +1,6 @@
-//! Rollouts in words: how far, what holds them up, what follows.
+//! Explains a rollout: its progress, what blocks it, and what happens next.
 //!
-//! Pure. As of the last command: what time alone ends is ended by a command. Called by `explain` and `api`.
+//! Pure. Uses the time of the last command, since timeouts take effect only through commands.
 
 use proto::id::Slot;
 use proto::revision::Wall;
@@ -11,7 +11,7 @@ use crate::reconcile::{SlotProgress, SlotSet, progress};
 use crate::state::State;
 use crate::words::ago;
 
-/// A service of which something is being rolled out, in a word; `None`: nothing is.
+/// A service's status during a rollout; `None` if no rollout is unfinished.
 pub(super) fn judge(state: &State, service: &Service, worst: &str) -> Option<Judgement> {
     let rollout = service.rollout.as_ref()?;
     match (&rollout.state, &rollout.back) {
@@ -32,14 +32,14 @@ pub fn done_words(state: &State, service: &Service) -> String {
     format!("{done} of {} slots done", slots.len())
 }
 
-/// Each slot and how far it is.
+/// The rollout progress of each slot.
 pub fn slots(state: &State, service: &Service) -> Vec<(Slot, SlotProgress)> {
     let all = progress(state, service, state.clock());
     let far = |slot| (slot, all.get(&slot).copied().unwrap_or(SlotProgress::Waits));
     SlotSet::of(state, service).iter().map(far).collect()
 }
 
-/// The answer of `ctl why` for a service whose rollout is not over, or was taken back.
+/// The answer of `ctl why` for a service whose rollout is unfinished or was rolled back.
 pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explanation> {
     let rollout = service.rollout.as_ref().filter(|r| !r.is_done() || r.back.is_some())?;
     let judged = super::service(state, service);
@@ -104,7 +104,7 @@ fn running_next(state: &State, service: &Service) -> String {
     }
 }
 
-/// What failed, each with the last lines of its log.
+/// The failed slots, each with its last log lines.
 pub fn failures(service: &Service, rollout: &Rollout) -> Vec<String> {
     let mut lines = Vec::new();
     for (slot, failure) in &rollout.failed {

@@ -1,7 +1,6 @@
-//! Why no node takes a task, filter by filter: how many nodes each filter refused, and one of them by name.
+//! Explains why a task is unschedulable: how many nodes each filter rejected, with one example each.
 //!
-//! Asks the filters that place (`placement::filter::judge`) and knows none of them: a new one shows up by its own word.
-//! Pure. Called by `why` and by the preview of an apply; never by placement, which needs no words.
+//! Runs `placement::filter::judge`, so a new filter shows up automatically. Pure. Called by `why` and by dry runs.
 
 use proto::id::{NodeId, Slot};
 
@@ -10,24 +9,24 @@ use crate::model::{Node, Service};
 use crate::placement::{FreeCapacity, Refusal, filter};
 use crate::state::State;
 
-/// What one filter said no to.
+/// The nodes that one scheduler filter rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FilterCount {
-    /// The filter's stable word.
+    /// The filter's stable name.
     pub filter: String,
     /// How many nodes it refused.
     pub nodes: u32,
-    /// Host name of one of them, the first in order of id.
+    /// Hostname of the rejected node with the lowest id.
     pub example: String,
-    /// What it said about that one.
+    /// Why the filter rejected the `example` node.
     pub refusal: String,
 }
 
-/// Every node judged for one task of a service.
+/// The result of running the scheduler's filters on every node for one task.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NoNode {
     pub nodes: u32,
-    /// Those that would take it now.
+    /// The number of nodes that pass all filters.
     pub fit: u32,
     /// The filters that refused, the one with most nodes first.
     pub filters: Vec<FilterCount>,
@@ -36,12 +35,12 @@ pub struct NoNode {
 // === impl NoNode ===
 
 impl NoNode {
-    /// Judges all nodes as State is now. `avoid`: a node not to be chosen.
+    /// Runs the filters on all nodes, excluding `avoid`.
     pub fn judge(state: &State, service: &Service, avoid: Option<NodeId>) -> NoNode {
         NoNode::judge_nodes(state, service, avoid, |_| true)
     }
 
-    /// Judges some of the nodes.
+    /// Runs the filters on the nodes that match `those`.
     pub(super) fn judge_those(state: &State, service: &Service, those: impl Fn(&Node) -> bool) -> NoNode {
         NoNode::judge_nodes(state, service, None, those)
     }
@@ -89,7 +88,7 @@ impl NoNode {
         }
     }
 
-    /// A line for each filter with its count and one example; none where a line says all.
+    /// One line per filter with its count and an example. Empty for a single node, where `in_a_line` is enough.
     pub fn by_filter(&self) -> Vec<String> {
         if self.nodes <= 1 {
             return Vec::new();
@@ -127,7 +126,7 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
     Some(Explanation { now, cause: none.in_a_line(), next: next.to_owned(), detail: none.by_filter() })
 }
 
-/// `1, 3-5, 9` of slots in order.
+/// Formats sorted slots as `1, 3-5, 9`.
 fn ranges(slots: &[Slot]) -> String {
     let mut runs: Vec<(u32, u32)> = Vec::new();
     for slot in slots {

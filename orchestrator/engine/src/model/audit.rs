@@ -1,9 +1,9 @@
-//! Who did what, for those who must answer for it: what the audit keeps.
+//! The record types of the audit log.
 
 use proto::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 
-/// Who asked, as far as it was proved, and from where. Travels with a command through the log.
+/// The authenticated caller and its address, stored with a command in the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Asker {
@@ -13,61 +13,59 @@ pub struct Asker {
     pub from: String,
 }
 
-/// What is kept though it changes nothing: a secret that is about to be given, a call that was refused.
+/// An audited event that changes nothing else: a secret access or a denied call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditNote {
     pub call: String,
-    /// Of which project; empty: of none, or it was not looked at.
+    /// Empty if there is no project, or the call was denied before it was known.
     pub project: String,
-    /// About what, as in `AuditRecord`.
+    /// The target object, as in `AuditRecord`.
     pub object: String,
     pub detail: String,
     pub refused: bool,
 }
 
-/// What became of it.
+/// The result of an audited action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditOutcome {
-    /// It was done, and State is another since.
+    /// The action changed State.
     Done,
-    /// It was as asked already.
+    /// State was already as requested.
     Unchanged,
-    /// A secret was given.
+    /// A secret was sent to a node.
     Given,
-    /// It was not done.
+    /// The action was denied or rejected.
     Refused,
 }
 
-/// One thing that somebody did, or tried.
+/// One audited action or attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditRecord {
     /// Counts from 1 without gaps, over all kinds.
     pub number: u64,
-    /// The revision that made it so.
+    /// The revision at which the record was written.
     pub revision: Revision,
     /// Wall time of the server that led.
     pub at: Wall,
-    /// Who and from where.
     pub by: Asker,
     /// The call's name, such as `ScaleService`.
     pub call: String,
-    /// Of which project; empty: of none.
+    /// Empty if the action concerns no project.
     pub project: String,
     /// A kind and a name, such as `service/web`, `secret/password`, `token/ID`; empty: the cluster.
     pub object: String,
-    /// More, in words; of what was refused: why.
+    /// Free-text details, including the reason for a refusal.
     pub detail: String,
-    /// What became of it.
     pub outcome: AuditOutcome,
 }
 
 // === impl AuditOutcome ===
 
 impl AuditOutcome {
-    /// The word on the wire and on screens.
+    /// The name used in the API and in output.
     pub fn as_str(self) -> &'static str {
         match self {
             AuditOutcome::Done => "done",

@@ -12,13 +12,13 @@ pub struct Blob {
     pub digest: BlobDigest,
     pub kind: BlobKind,
     pub content: Content,
-    /// When it came, or was last named again: what nobody refers to is reaped some time after.
+    /// The time of the last upload. Unreferenced blobs are garbage-collected some time after it.
     pub put_at: Time,
-    /// Revision that put it.
+    /// The revision of the last upload.
     pub modified: Revision,
 }
 
-/// Bytes, in the clear or sealed.
+/// A blob's bytes, in plaintext or encrypted.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Content {
@@ -29,9 +29,9 @@ pub enum Content {
     },
     /// A secret's bytes, encrypted and authenticated.
     Sealed {
-        /// Which key opens it.
+        /// The id of the sealing key that encrypted it.
         key_id: String,
-        /// 24 bytes, drawn for this sealing.
+        /// 24 random bytes.
         #[serde(with = "as_bytes")]
         nonce: Vec<u8>,
         /// XChaCha20-Poly1305 over the content, with the digest as associated data.
@@ -43,7 +43,7 @@ pub enum Content {
 // === impl Content ===
 
 impl Content {
-    /// Id of the key it is sealed with; `None`: it is in the clear.
+    /// The id of the sealing key; `None` for plaintext.
     pub fn key_id(&self) -> Option<&str> {
         match self {
             Content::Plain { .. } => None,
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Content {
     }
 }
 
-/// Bytes as bytes: a list of numbers would take half as much again in the log.
+/// Serializes as a byte string; serde's default list of numbers would be 50 % larger.
 pub(crate) mod as_bytes {
     use serde::de::{Deserializer, SeqAccess, Visitor};
     use serde::ser::Serializer;

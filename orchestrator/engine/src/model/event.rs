@@ -1,13 +1,12 @@
-//! What happened, for people: a ring in State.
+//! Cluster events for users, kept in a ring buffer in State.
 
 use proto::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 
-/// One thing that happened.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Event {
-    /// The revision that made it so.
+    /// The revision at which the event occurred.
     pub revision: Revision,
     /// Wall time, for display.
     pub at: Wall,
@@ -15,6 +14,6 @@ pub struct Event {
     pub subject: String,
     /// A stable word such as `task-created`.
     pub kind: String,
-    /// The cause in words.
+    /// A human-readable description.
     pub message: String,
 }

@@ -1,4 +1,4 @@
-//! Who is known: the cluster's authority, join tokens, and identities with their keys.
+//! The cluster's CA, join tokens, and enrolled identities.
 
 use proto::id::{NodeId, ProjectName};
 use proto::identity::{OperatorName, OperatorRole, Subject};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Content, as_bytes};
 
-/// What issues certificates.
+/// The cluster's certificate authority (CA).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Authority {
@@ -18,22 +18,20 @@ pub struct Authority {
     pub key: Content,
 }
 
-/// A join token as it is kept: without its secret.
+/// A stored join token. Only the hash of its secret is kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
-    /// Drawn by the door that made it.
+    /// Random; chosen by the server that created the token.
     pub id: u64,
     /// SHA-256 of its secret, which has 128 random bits.
     pub hash: String,
-    /// What who joins by it may do.
+    /// The permissions of identities that enrol with this token.
     pub grant: Grant,
-    /// How many may join by it.
+    /// The maximum number of enrolments.
     pub uses: u32,
     pub used: u32,
-    /// When it was made.
     pub made: Wall,
-    /// From then on nobody joins by it.
     pub expires: Wall,
 }
 
@@ -41,9 +39,9 @@ pub struct Token {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Grant {
-    /// Run containers, as the node it says it is.
+    /// Act as an agent, with a node id of its own choice.
     Agent,
-    /// Run containers as this node and no other: for one whose agent came by a socket of a server's own host.
+    /// Act as the agent of this one node. Issued to an agent that connected over a server's unix socket.
     Node(NodeId),
     /// Be a member of the control plane.
     Server,
@@ -56,27 +54,26 @@ pub enum Grant {
     },
 }
 
-/// Somebody who joined.
+/// An enrolled agent, operator or server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identity {
     pub subject: Subject,
-    /// The public key that a certificate must have, 32 bytes: another one under the same name is somebody else.
+    /// The 32-byte public key. A certificate with this subject but another key is rejected.
     #[serde(with = "as_bytes")]
     pub key: Vec<u8>,
-    /// What it may do.
     pub grant: Grant,
-    /// The token it joined by.
+    /// The id of the join token used to enrol.
     pub token: u64,
     pub enrolled: Wall,
-    /// Revision that wrote it.
+    /// The revision of the last change.
     pub modified: Revision,
 }
 
 // === impl Token ===
 
 impl Token {
-    /// Can somebody join by it now? `Err` says why not, in one word for screens.
+    /// Checks that the token is still usable. `Err` is a one-word reason for display.
     pub fn standing(&self, now: Wall) -> Result<(), &'static str> {
         if now >= self.expires {
             Err("expired")

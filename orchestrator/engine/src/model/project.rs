@@ -13,13 +13,12 @@ use super::is_default;
 #[serde(deny_unknown_fields)]
 pub struct Project {
     pub name: ProjectName,
-    /// Identity for its whole life.
     pub uid: Uid,
     /// Number of the present release.
     pub release: u64,
     /// The last releases, oldest first, at most `limits::RELEASES_KEPT`.
     pub releases: Vec<Release>,
-    /// Set once it is to go.
+    /// Set while the project is being deleted.
     pub deletion: Option<Deletion>,
     /// When the present release was applied.
     pub applied_at: Wall,
@@ -27,55 +26,56 @@ pub struct Project {
     pub modified: Revision,
 }
 
-/// The n-th applied version of a project, whole.
+/// One numbered version of a project, with its complete spec.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Release {
     /// Counted from 1.
     pub number: u64,
-    /// When it was applied.
     pub at: Wall,
     pub spec: Arc<ProjectSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub origin: Origin,
-    /// How its changes of services ended, as far as they have: a word of `Rollout::word`, or
-    /// `superseded`; after a colon its cause.
+    /// The result of each finished rollout: a `Rollout::word` or `superseded`, optionally followed by `: cause`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outcomes: BTreeMap<ServiceName, String>,
 }
 
-/// What made a release.
+/// The operation that created a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
     /// A manifest was applied.
     #[default]
     Applied,
-    /// A service was scaled.
-    Scaled { service: ServiceName, replicas: u32 },
-    /// A service was deleted.
-    ServiceDeleted { service: ServiceName },
-    /// An operator went back to what a service was in an earlier release.
+    Scaled {
+        service: ServiceName,
+        replicas: u32,
+    },
+    ServiceDeleted {
+        service: ServiceName,
+    },
+    /// An operator restored a service's spec from an earlier release.
     Undone {
         service: ServiceName,
-        /// The release whose spec it has again.
+        /// The release that was restored.
         to: u64,
     },
-    /// A change failed and was taken back.
+    /// A failed release was rolled back automatically.
     RolledBack {
         /// The release that failed.
         of: u64,
-        /// The release gone back to.
+        /// The release that was restored.
         to: u64,
         cause: String,
     },
 }
 
-/// How a project goes.
+/// Options of a pending project deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Deletion {
-    /// Its named volumes go too.
+    /// Also remove the project's volumes.
     pub volumes: bool,
 }
 

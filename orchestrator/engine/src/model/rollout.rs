@@ -1,6 +1,6 @@
-//! How far a change of a service has come, and what there is to go back to: all that a new leader must know of it.
+//! A rollout's progress and rollback target: everything a new leader needs to continue it.
 //!
-//! Plain data. Decided by `reconcile/rollout`, written by `state/apply/rollout`, told by `explain`.
+//! Plain data. Driven by `reconcile/rollout`, written by `state/apply/rollout`, described by `explain`.
 
 use proto::id::{ServiceName, Slot, TaskId};
 use proto::revision::{Revision, Time, Wall};
@@ -13,58 +13,60 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rollout {
-    /// What it goes back to when it fails: the last spec that was rolled out whole, or first applied and ready once.
+    /// The rollback target: the last fully rolled-out spec, or the initial spec if it was ever ready.
     pub from: Option<Arc<Earlier>>,
     /// The generation that is rolled out.
     pub to: u64,
-    /// The release that asked for it.
+    /// The release that started this rollout.
     pub release: u64,
     pub began: Time,
-    /// The same, for people.
+    /// `began` as wall time, for display.
     pub began_at: Wall,
-    /// What tasks went through up to this revision is not held against it.
+    /// Task failures up to this revision do not count against the rollout.
     pub since: Revision,
     pub state: RolloutState,
-    /// Set when it takes back a change that failed.
+    /// Set if this rollout is a rollback.
     pub back: Option<Arc<Back>>,
     /// Slots whose new task failed.
     pub failed: BTreeMap<Slot, SlotFailure>,
-    /// Slots whose turn it is and that no node can hold, and since when.
+    /// Slots that are due for an update but unschedulable, and since when.
     pub unplaced: BTreeMap<Slot, Time>,
     pub ended_at: Option<Wall>,
 }
 
-/// A spec that can be gone back to.
+/// A previous version of a service, kept as a rollback target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Earlier {
-    /// The release it came with.
+    /// The release that this spec belongs to.
     pub release: u64,
     pub generation: u64,
-    /// Hash of what its containers are made from.
+    /// The `Service::spec_hash` of this version.
     pub spec_hash: String,
     pub spec: Arc<ServiceSpec>,
     /// Its named volumes.
     pub volumes: BTreeMap<String, VolumeSpec>,
-    /// Its open gates.
+    /// The `depends_on` conditions that were already met.
     pub gates: BTreeMap<ServiceName, Revision>,
 }
 
-/// Where a rollout is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RolloutState {
-    /// It goes on.
     Running,
-    /// No further slot begins until an operator decides.
-    Paused { cause: String },
-    /// Too many slots failed and there is nothing to go back to. What is wanted is tried further.
-    Failed { cause: String },
+    /// No further slot is updated until an operator resumes or undoes the rollout.
+    Paused {
+        cause: String,
+    },
+    /// Too many slots failed and there is no rollback target. The new spec keeps being retried.
+    Failed {
+        cause: String,
+    },
     /// Every slot is done.
     Done,
 }
 
-/// Of a rollout that takes back a change: which, and why.
+/// Details of a rollback: which release failed, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Back {
@@ -94,12 +96,11 @@ pub struct SlotFailure {
 // === impl Rollout ===
 
 impl Rollout {
-    /// New slots may begin and new tasks are judged.
+    /// Whether further slots may be updated and new tasks are watched for failure.
     pub fn is_running(&self) -> bool {
         self.state == RolloutState::Running
     }
 
-    /// Every slot is done.
     pub fn is_done(&self) -> bool {
         self.state == RolloutState::Done
     }
@@ -116,7 +117,7 @@ impl Rollout {
         }
     }
 
-    /// Why it is not simply running or done; empty when it is.
+    /// Why the rollout was paused, failed or rolled back; otherwise empty.
     pub fn cause(&self) -> &str {
         match (&self.state, &self.back) {
             (RolloutState::Paused { cause } | RolloutState::Failed { cause }, _) => cause,

@@ -1,54 +1,51 @@
-//! The sealing key as the log knows it: which one is in use, which one takes its place, which ones are gone. Ids and
-//! sealed bytes, never a key.
+//! The replicated state of sealing key rotation. Holds only key ids and ciphertext, never a key in plaintext.
 
 use proto::id::BlobDigest;
 use serde::{Deserialize, Serialize};
 
 use super::{Content, is_default};
 
-/// Ids of earlier keys that are kept: enough that a command which was sealed long ago is still recognised.
+/// How many retired key ids are kept, so that a delayed command encrypted with one can still be rejected.
 pub const RETIRED_KEPT: usize = 64;
 
-/// What is known of the sealing key.
+/// The rotation state of the sealing key, which encrypts secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sealing {
     /// How many rotations were begun: the number of the newest.
     pub rotations: u64,
-    /// What digests of secrets are made with, sealed. `None`: no key has been replaced yet, and it is the sealing key.
+    /// The encrypted key for secrets' digests. `None` before the first rotation, when the sealing key itself is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest_key: Option<Content>,
-    /// The one under way.
+    /// The rotation in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotation: Option<KeyRotation>,
-    /// Ids of keys with which nothing is sealed and nothing ever will be, oldest first.
+    /// Ids of keys that are no longer used and never will be again, oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub retired: Vec<String>,
 }
 
-/// A new key takes the place of the one in use.
+/// A sealing key rotation in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyRotation {
-    /// Id of the key that goes.
+    /// The id of the old key.
     pub from: String,
-    /// Id of the key that comes; empty: the leader has to draw another.
+    /// The id of the new key; empty if the leader must generate another.
     pub to: String,
-    /// How far it is.
     pub phase: RotationPhase,
 }
 
-/// How far a rotation is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RotationPhase {
-    /// The servers take the new key into their files; nothing is sealed with it.
+    /// Servers are fetching and storing the new key. Nothing is encrypted with it yet.
     Spreading,
-    /// All have it: what is new is sealed with it, what is there is sealed again.
+    /// All servers have the new key. New secrets use it, and existing ones are being re-encrypted.
     Resealing,
 }
 
-/// Something that is sealed, beside the digest key.
+/// An encrypted item in State, other than the digest key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SealedPart {
@@ -60,7 +57,7 @@ pub enum SealedPart {
 // === impl RotationPhase ===
 
 impl RotationPhase {
-    /// The word on the wire.
+    /// The name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             RotationPhase::Spreading => "spreading",
@@ -72,7 +69,7 @@ impl RotationPhase {
 // === impl Sealing ===
 
 impl Sealing {
-    /// Will nothing be sealed with this key any more?
+    /// Whether this key has been permanently taken out of use.
     pub fn is_retired(&self, key: &str) -> bool {
         self.retired.iter().any(|retired| retired == key)
     }

@@ -1,6 +1,6 @@
-//! What a node's tasks hold of it: an index that State keeps beside its table of tasks.
+//! The resources used by each node's tasks: an index over State's task table.
 //!
-//! Derived, never stored. Written by `state` when a task comes or goes, read by `placement`.
+//! Derived, never stored. Updated by `state` when a task is added or removed; read by `placement`.
 
 use proto::spec::{PortSpec, Protocol, Reservations};
 use std::collections::BTreeMap;
@@ -11,12 +11,10 @@ use super::Task;
 /// A port of a host: protocol, number, address (`None`: all addresses).
 pub type HostPort = (Protocol, u16, Option<IpAddr>);
 
-/// What the tasks on one node hold.
+/// The total reservations, task count and host ports on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Usage {
-    /// What is set aside.
     pub reserved: Reservations,
-    /// How many tasks there are.
     pub tasks: u32,
     /// Host ports, and how many tasks hold each.
     pub host_ports: BTreeMap<HostPort, u32>,
@@ -25,7 +23,7 @@ pub struct Usage {
 // === impl Usage ===
 
 impl Usage {
-    /// One more task that sets this aside and binds these.
+    /// Adds one task's reservations and host ports.
     pub fn hold(&mut self, wanted: &Reservations, host_ports: &[PortSpec]) {
         self.tasks += 1;
         self.reserved.cpu_millis += wanted.cpu_millis;
@@ -35,7 +33,7 @@ impl Usage {
         }
     }
 
-    /// A task that was held is there no more.
+    /// Subtracts one task's reservations and host ports.
     pub fn release(&mut self, task: &Task) {
         self.tasks = self.tasks.saturating_sub(1);
         self.reserved.cpu_millis = self.reserved.cpu_millis.saturating_sub(task.reservations.cpu_millis);
@@ -60,7 +58,7 @@ impl Usage {
     }
 }
 
-/// Ports whose number is written; the others are chosen by the agent among the free ones.
+/// The ports with an explicit host port number; the agent picks a free port for the others.
 fn fixed(ports: &[PortSpec]) -> impl Iterator<Item = HostPort> + '_ {
     ports.iter().filter(|p| p.published != 0).map(|p| (p.protocol, p.published, p.host_ip))
 }

@@ -1,8 +1,8 @@
-//! The nodes for one service, best first, kept in order while a plan adds its tasks.
+//! An incrementally maintained ranking of nodes, for placing many tasks of one service quickly.
 //!
-//! What makes it fast: nodes without a task of the service come in the order of their load, which all services share;
-//! those with one are few, or were put there by this plan. A node that refused is not asked again: a plan only adds.
-//! Says the same as looking at every node, which a property test holds it to. Used by `placer` alone.
+//! Nodes without a task of the service come from one load order shared by all services; the few with one are tracked
+//! separately. A rejected node is not checked again, because a plan only consumes capacity. A property test verifies
+//! that the result matches a full scan. Used only by `placer`.
 
 use proto::id::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use super::score::{Spread, values};
 use crate::model::{Node, Service};
 use crate::state::State;
 
-/// A node by how full it is: reserved share in thousandths, tasks, id.
+/// A node's sort key: reserved share in thousandths, task count, id.
 pub type Load = (u64, u32, NodeId);
 
 /// All usable nodes, the least loaded first.
@@ -24,13 +24,13 @@ pub struct Order(BTreeSet<Load>);
 // === impl Order ===
 
 impl Order {
-    /// As State and the plan have it.
+    /// Builds the order from State plus the plan's placements so far.
     pub fn of(state: &State, ledger: &FreeCapacity) -> Order {
         let nodes = state.nodes().filter(|n| usable(n).is_ok());
         Order(nodes.map(|n| load(ledger, n)).collect())
     }
 
-    /// A task was placed: the node has another load now.
+    /// Re-sorts a node whose load changed.
     pub fn moved(&mut self, before: Load, after: Load) {
         if self.0.remove(&before) {
             self.0.insert(after);
@@ -51,32 +51,32 @@ pub fn load(ledger: &FreeCapacity, node: &Node) -> Load {
     (share, tasks, node.info.id)
 }
 
-/// The nodes for one service.
+/// The ranked candidate nodes for one service.
 #[derive(Debug)]
 pub struct Candidates {
     wanted: TaskRequirements,
     spread: Spread,
-    /// By the values that the service asks to spread over: one group when it asks for nothing.
+    /// Nodes grouped by their spread attribute values; a single group if the service has no spread preference.
     groups: BTreeMap<Vec<String>, Group>,
 }
 
-/// Nodes that share the values to spread over.
+/// Nodes with the same spread attribute values.
 #[derive(Debug, Default)]
 struct Group {
     /// Nodes with tasks of the service: how many, and their load.
     held: BTreeSet<(u32, Load)>,
-    /// Nodes without one that were found fit.
+    /// Nodes without a task of the service that passed the filters.
     fit: BTreeSet<Load>,
     /// Nodes not looked at yet.
     rest: Rest,
 }
 
-/// Where nodes without a task of the service come from, in order of load.
+/// A cursor over the nodes not examined yet, in load order.
 #[derive(Debug)]
 enum Rest {
-    /// The order of all nodes, after this one.
+    /// Continue in the shared `Order` after this entry.
     After(Option<Load>),
-    /// These, from the last to the first.
+    /// An explicit list, with the least loaded node last.
     Listed(Vec<Load>),
 }
 
@@ -89,7 +89,7 @@ impl Default for Rest {
 // === impl Candidates ===
 
 impl Candidates {
-    /// Of a service, as State and the plan have it.
+    /// Builds the ranking from State plus the plan's placements so far.
     pub fn of(state: &State, ledger: &FreeCapacity, order: &Order, service: &Service) -> Candidates {
         let spread = Spread::of(state, ledger, service);
         let mut groups: BTreeMap<Vec<String>, Group> = BTreeMap::new();
@@ -111,7 +111,7 @@ impl Candidates {
         Candidates { wanted: TaskRequirements::of(state, service), spread, groups }
     }
 
-    /// Is it about this service, as it is now?
+    /// Whether this ranking was built for the service's current spec.
     pub fn is_of(&self, service: &Service) -> bool {
         self.wanted.is_of(service)
     }
@@ -144,7 +144,7 @@ impl Candidates {
         best.map(|(_, _, load)| load.2)
     }
 
-    /// A task of the service was placed on a node, which had this load before.
+    /// Updates the ranking after a task was placed on `node`, changing its load from `before` to `after`.
     pub fn placed(&mut self, node: &Node, before: Load, after: Load) {
         let values = values(self.wanted.spec(), node);
         self.spread.count(&values, 1);
@@ -157,7 +157,7 @@ impl Candidates {
     }
 }
 
-/// What a search among one group's nodes looks at.
+/// The inputs for finding the best node in a group.
 struct Search<'a> {
     state: &'a State,
     ledger: &'a FreeCapacity,
@@ -188,7 +188,7 @@ impl Group {
         free.map(|load| (0, load)).or_else(|| self.best_held(search))
     }
 
-    /// Among nodes without a task of the service.
+    /// The best fitting node that has no task of the service.
     fn best_free(&mut self, search: &Search<'_>) -> Option<Load> {
         let mut refused = Vec::new();
         let known = self.fit.iter().filter(|load| !search.is_avoided(load)).find(|load| {
@@ -217,7 +217,7 @@ impl Group {
         None
     }
 
-    /// Among nodes with tasks of the service.
+    /// The best fitting node that already has tasks of the service.
     fn best_held(&mut self, search: &Search<'_>) -> Option<(u32, Load)> {
         let mut refused = Vec::new();
         let found = self.held.iter().filter(|(_, load)| !search.is_avoided(load)).find(|held| {

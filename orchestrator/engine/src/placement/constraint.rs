@@ -1,4 +1,4 @@
-//! Attributes of a node, and what a service demands of them: constraints, spreading, its image's platform.
+//! Node attributes, and matching them against placement constraints and the image's platform.
 //!
 //! Compose Specification, `deploy.placement` and `platform`; values are compared as Swarm compares them, without regard
 //! to case, and an absent label has the empty value.
@@ -32,7 +32,7 @@ pub fn value_of<'a>(node: &'a Node, attribute: &str) -> Cow<'a, str> {
     }
 }
 
-/// Does it hold of the node?
+/// Whether the node satisfies the constraint.
 pub fn holds(constraint: &Constraint, node: &Node) -> bool {
     let value = value_of(node, &constraint.attribute);
     let same = match constraint.attribute.as_str() {
@@ -42,7 +42,7 @@ pub fn holds(constraint: &Constraint, node: &Node) -> bool {
     same == constraint.equal
 }
 
-/// Does the node run images of this platform, `OS[/ARCH[/VARIANT]]`? A variant is the engine's to judge.
+/// Whether the node matches `OS[/ARCH[/VARIANT]]`. The variant is left for Docker to check.
 pub fn is_for(platform: &str, node: &Node) -> bool {
     let mut parts = platform.split('/');
     let os = parts.next().unwrap_or_default();

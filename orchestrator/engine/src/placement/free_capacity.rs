@@ -1,6 +1,6 @@
-//! What is free as a plan spends it, so that two placements of one plan see each other.
+//! Tracks node capacity while a plan is built, so that each placement accounts for the earlier ones.
 //!
-//! What State's tasks hold is State's own index; only what the plan adds is counted here.
+//! The usage of existing tasks comes from State's index; only the plan's additions are counted here.
 
 use imbl::OrdMap;
 use proto::id::{NodeId, ProjectName, ServiceKey};
@@ -15,11 +15,11 @@ use crate::state::State;
 #[derive(Debug, Clone, Default)]
 pub struct FreeCapacity {
     now: Time,
-    /// What State's tasks hold.
+    /// Usage of existing tasks.
     held: OrdMap<NodeId, Usage>,
-    /// What a plan adds.
+    /// Usage of the tasks that this plan adds.
     planned: BTreeMap<NodeId, Usage>,
-    /// The same by service, as numbers of tasks.
+    /// The number of planned tasks per service and node.
     planned_of: BTreeMap<ServiceKey, BTreeMap<NodeId, u32>>,
     /// Nodes on which a plan makes a named volume, by project and name.
     homes: BTreeMap<(ProjectName, String), BTreeSet<NodeId>>,
@@ -30,17 +30,17 @@ pub struct FreeCapacity {
 // === impl FreeCapacity ===
 
 impl FreeCapacity {
-    /// Of all nodes, as of the last command.
+    /// Capacity at the time of the last command.
     pub fn of(state: &State) -> FreeCapacity {
         FreeCapacity::at(state, state.clock())
     }
 
-    /// Of all nodes at a moment of cluster time.
+    /// Capacity at cluster time `now`, which determines whether released IP addresses are reusable.
     pub fn at(state: &State, now: Time) -> FreeCapacity {
         FreeCapacity { now: now.max(state.clock()), held: state.usage().clone(), ..FreeCapacity::default() }
     }
 
-    /// What a task holds is free for the one that takes its place.
+    /// Treats a task's resources as free, for placing its replacement.
     pub fn release(&mut self, task: &Task) {
         if let Some(held) = self.held.get_mut(&task.node) {
             held.release(task);
@@ -52,12 +52,11 @@ impl FreeCapacity {
         self.lost.insert(node);
     }
 
-    /// Does the plan mark this node as lost?
     pub fn is_lost(&self, node: NodeId) -> bool {
         self.lost.contains(&node)
     }
 
-    /// A task of this service was placed on this node.
+    /// Accounts for a planned task of `service` on `node`.
     pub fn place(&mut self, node: NodeId, service: &Service) {
         let planned = self.planned.entry(node).or_default();
         planned.hold(&service.spec.reservations, &service.host_ports());
@@ -82,7 +81,6 @@ impl FreeCapacity {
         }
     }
 
-    /// How many tasks a node has.
     pub fn tasks(&self, node: NodeId) -> u32 {
         self.held.get(&node).map_or(0, |u| u.tasks) + self.planned.get(&node).map_or(0, |u| u.tasks)
     }
@@ -104,7 +102,7 @@ impl FreeCapacity {
         counts
     }
 
-    /// How many tasks a plan places on a node, and at what moment of cluster time.
+    /// The number of tasks that the plan adds to a node, and the plan's cluster time.
     pub fn placed(&self, node: NodeId) -> (usize, Time) {
         (self.planned.get(&node).map_or(0, |u| u.tasks as usize), self.now)
     }

@@ -17,33 +17,33 @@ pub struct Placer<'a> {
     ledger: FreeCapacity,
     /// Made when the first task is placed: most plans place none.
     order: Option<Order>,
-    /// Of the service asked about last.
+    /// The node ranking for the most recently placed service.
     candidates: Option<Candidates>,
-    /// Why no node takes a task of it, once that was so.
+    /// Caches why that service is unschedulable, once it is.
     refused: Option<Unplaceable>,
 }
 
 // === impl Placer ===
 
 impl<'a> Placer<'a> {
-    /// For a plan made at a moment of cluster time.
+    /// `now` is the plan's cluster time.
     pub fn new(state: &'a State, now: Time) -> Placer<'a> {
         Placer { state, ledger: FreeCapacity::at(state, now), order: None, candidates: None, refused: None }
     }
 
-    /// What is free, this plan's tasks taken off.
+    /// The capacity left after this plan's placements.
     pub fn ledger(&self) -> &FreeCapacity {
         &self.ledger
     }
 
-    /// Chooses a node for one more task, or says why there is none. `avoid`: a node not to be chosen. Takes nothing.
+    /// Chooses a node other than `avoid` for one more task. Reserves nothing; call `take` for that.
     pub fn choose(&mut self, service: &Service, avoid: Option<NodeId>) -> Result<NodeId, Unplaceable> {
         let order = self.order.get_or_insert_with(|| Order::of(self.state, &self.ledger));
         if self.candidates.as_ref().is_none_or(|c| !c.is_of(service)) {
             self.candidates = Some(Candidates::of(self.state, &self.ledger, order, service));
             self.refused = None;
         }
-        // Nodes are taken by this plan and never given back: what had no place has none now.
+        // A plan only consumes capacity, so a service that did not fit before still does not.
         if let Some(why) = self.refused.as_ref().filter(|_| avoid.is_none()) {
             return Err(why.clone());
         }
@@ -64,7 +64,7 @@ impl<'a> Placer<'a> {
         self.ledger.lose(node);
     }
 
-    /// One more task of the service is on the node from now on.
+    /// Reserves capacity on `node` for one task of the service.
     pub fn take(&mut self, node: NodeId, service: &Service) {
         let Some(host) = self.state.node(node) else { return };
         let before = load(&self.ledger, host);

@@ -1,4 +1,4 @@
-//! Which of the possible nodes: spread as asked, then over nodes, then take the least loaded.
+//! Scores eligible nodes: first by spread preferences, then by fewest tasks of the service, then by load.
 
 use proto::id::NodeId;
 use proto::spec::ServiceSpec;
@@ -9,23 +9,23 @@ use super::constraint::value_of;
 use crate::model::{Node, Service};
 use crate::state::State;
 
-/// Smaller is better: tasks of the service on nodes that share the first, the first and second, ... value asked to
-/// spread over; its tasks on the node; the node's reserved share in thousandths; its tasks in all.
+/// Compared in order, lower is better: the service's task count at each spread level (see `Spread::shared`), its tasks
+/// on the node, the node's reserved share in thousandths, and the node's total tasks.
 pub type Score = (Vec<u32>, u32, u64, u32);
 
 /// Where the tasks of one service are.
 #[derive(Debug, Clone)]
 pub struct Spread {
-    /// By node; nodes without any are absent.
+    /// Task count per node; nodes with none are absent.
     pub tasks: BTreeMap<NodeId, u32>,
-    /// By the first values asked to spread over; absent: none.
+    /// Task count per prefix of spread values, such as `[zone]` and `[zone, rack]`.
     groups: BTreeMap<Vec<String>, u32>,
 }
 
 // === impl Spread ===
 
 impl Spread {
-    /// Of a service, what a plan places included.
+    /// Counts the service's existing and planned tasks.
     pub fn of(state: &State, ledger: &FreeCapacity, service: &Service) -> Spread {
         let tasks = ledger.tasks_of(state, &service.key);
         let mut spread = Spread { tasks, groups: BTreeMap::new() };
@@ -39,20 +39,20 @@ impl Spread {
         spread
     }
 
-    /// So many more tasks where these are the values.
+    /// Adds `more` tasks to every prefix of `values`.
     pub fn count(&mut self, values: &[String], more: u32) {
         for end in 1..=values.len() {
             *self.groups.entry(values[..end].to_vec()).or_default() += more;
         }
     }
 
-    /// Tasks of the service that share the first, the first and second, ... of these values.
+    /// The task count for each prefix of `values`: for example in the same zone, then in the same zone and rack.
     pub fn shared(&self, values: &[String]) -> Vec<u32> {
         (1..=values.len()).map(|end| self.groups.get(&values[..end]).copied().unwrap_or(0)).collect()
     }
 }
 
-/// The node's values of what the service asks to spread over.
+/// The node's value for each of the service's spread attributes.
 pub fn values(spec: &ServiceSpec, node: &Node) -> Vec<String> {
     spec.placement.spread.iter().map(|attribute| value_of(node, attribute).into_owned()).collect()
 }

@@ -1,4 +1,4 @@
-//! Gates of `depends_on`: a gate opens once its condition is met, and stays open for the generation.
+//! `depends_on`: once a dependency's condition is met, its gate stays open for the service's generation.
 
 use proto::id::{ServiceKey, ServiceName, Slot};
 use proto::spec::{Dependency, DependencyCondition};
@@ -48,7 +48,7 @@ pub fn is_condition_met(state: &State, target: &Service, condition: DependencyCo
     let own = state.tasks_of(&target.key).filter(|t| t.is_wanted() && t.spec_hash == target.spec_hash);
     let slots: BTreeSet<Slot> =
         own.filter(|t| set.contains(t.slot) && set.is_at_home(t) && met(t)).map(|t| t.slot).collect();
-    // Of a global one that is nowhere nothing can be said.
+    // A global service with no eligible node never meets a condition.
     set.has_any() && slots.len() >= set.count() as usize
 }
 
@@ -57,7 +57,7 @@ pub fn blocking_gates(service: &Service) -> impl Iterator<Item = (&ServiceName, 
     service.spec.depends_on.iter().filter(|(name, _)| !service.gates.contains_key(*name))
 }
 
-/// Do all gates stand open, those that this plan opens included?
+/// Whether all of the service's `depends_on` conditions are met, including those recorded by this plan.
 pub(super) fn may_start(draft: &Draft<'_>, service: &Service) -> bool {
     blocking_gates(service).all(|(name, _)| draft.opened.contains(&(service.key.clone(), name.clone())))
 }

@@ -1,4 +1,4 @@
-//! A plan in the making: what the passes share.
+//! The plan under construction, shared by the reconcile passes.
 
 use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use proto::revision::Time;
@@ -17,11 +17,11 @@ const PLAN_MAX_CHANGES: usize = 2_000;
 pub(super) struct Draft<'a> {
     pub(super) state: &'a State,
     pub(super) placer: Placer<'a>,
-    /// Gates opened by this plan.
+    /// The (service, dependency) conditions that this plan records as met.
     pub(super) opened: BTreeSet<(ServiceKey, ServiceName)>,
-    /// Nodes that this plan marks: their tasks are judged by the next.
+    /// Nodes that this plan marks up or down. Their tasks are handled by the next plan.
     pub(super) marked: BTreeSet<NodeId>,
-    /// Projects that this plan takes back to an earlier release: the next plan sees what they then are.
+    /// Projects that this plan rolls back. Their services are handled by the next plan.
     pub(super) turning: BTreeSet<ProjectName>,
     pub(super) plan: Plan,
 }
@@ -52,17 +52,17 @@ impl<'a> Draft<'a> {
         requires
     }
 
-    /// What else there is to do comes in the next plan.
+    /// Whether the plan has reached its size limit; further changes wait for the next one.
     pub(super) fn is_full(&self) -> bool {
         self.plan.changes.len() >= PLAN_MAX_CHANGES
     }
 
-    /// The slots that a service is to have; those of nodes that this plan marks are the next one's.
+    /// The service's desired slots, without those on nodes that this plan marks up or down.
     pub(super) fn slot_set(&self, service: &Service) -> SlotSet {
         SlotSet::of(self.state, service).without(&self.marked)
     }
 
-    /// The only node where a slot's task may be: its own, or the one with its data. `None`: any.
+    /// The node that a slot is tied to, by being global or by its volumes; `None` if any node will do.
     pub(super) fn home(&self, service: &Service, set: &SlotSet, slot: Slot) -> Option<NodeId> {
         set.home(slot).or_else(|| self.state.data_home(service, slot))
     }

@@ -1,4 +1,4 @@
-//! Whose lease ran out, and who is heard again.
+//! Marks nodes down when their lease expires, and up when heartbeats resume.
 
 use proto::revision::Time;
 
@@ -27,7 +27,7 @@ pub(super) fn pass(draft: &mut Draft<'_>, leases: &Leases, now: Time) {
     }
 }
 
-/// The first end of a kept lease. Also of a node that is still said to be lost: its return is void when the lease ends.
+/// The earliest lease expiry. Includes nodes still marked down, since expiry cancels their pending `MarkUp`.
 pub(super) fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> {
     state.nodes().filter_map(|n| leases.ends(n.info.id)).filter(|end| *end > now).min()
 }

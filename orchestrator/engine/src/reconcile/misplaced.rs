@@ -1,8 +1,8 @@
-//! Tasks of a global service that are where none of their slot may be: the node lost a label, the constraint is another
-//! one, or the service was replicated before.
+//! Stops a global service's tasks that are on the wrong node, after a label or constraint changed or the service
+//! switched from replicated mode.
 //!
-//! One on a node where the service may not be goes at once. One that only sits in another node's slot serves until that
-//! slot's own task does, of whichever spec, unless it stands in the way of others. Called by `replicas`, service by service.
+//! A task on an ineligible node stops at once. One that merely has another node's slot number keeps serving until that
+//! slot's own task (of any spec) is ready, unless it blocks other tasks. Called by `replicas` for each service.
 
 use proto::id::Slot;
 
@@ -40,7 +40,8 @@ pub(super) fn stop(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot
     }
 }
 
-/// It serves until the slot's own task does: where the service may be, and as long as nobody waits for what it holds.
+/// Whether a misplaced task may keep serving until its slot's own task is ready: its node is eligible and it blocks no
+/// one.
 fn is_kept(
     draft: &Draft<'_>,
     service: &Service,
@@ -55,6 +56,6 @@ fn is_kept(
     if !(may_stay && is_useful && is_awaited) {
         return false;
     }
-    // Two full nodes whose tasks sit in each other's slot would wait for ever.
+    // Avoids a deadlock between two full nodes whose tasks have each other's slots.
     !tasks.current.is_empty() || draft.can_place(service, set, slot)
 }

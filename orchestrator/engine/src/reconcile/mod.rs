@@ -1,6 +1,6 @@
-//! Desired against observed: the ordered list of passes. Reads like a table of contents.
+//! The reconciler: compares desired with observed state in an ordered list of passes.
 //!
-//! Sees the whole State, never an event: start, failover and steady running are one code path.
+//! Level-triggered: it reads the whole State, so startup, failover and normal operation share one code path.
 
 mod dependencies;
 mod draft;
@@ -27,7 +27,7 @@ pub use reap::BLOB_KEPT_MS;
 pub use slot_set::{SlotNode, SlotSet, slot_of};
 pub use slots::{SlotProgress, progress};
 
-/// What is to be done now. The same arguments give the same plan.
+/// Computes the changes to make now. Deterministic.
 pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
     let mut draft = Draft::new(state, now);
     liveness::pass(&mut draft, leases, now);
@@ -40,7 +40,7 @@ pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
     draft.finish()
 }
 
-/// When reconcile could change its mind although nothing is applied; `None`: never.
+/// The next time at which `reconcile` could return a different plan for the same State, if any.
 pub fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> {
     let lease = liveness::next_deadline(state, leases, now);
     let rollout = rollout::next_deadline(state, now);

@@ -1,4 +1,4 @@
-//! How long what nobody refers to is kept.
+//! Garbage collection of unreferenced configs and secrets.
 
 use proto::id::BlobDigest;
 use proto::revision::Time;
@@ -9,7 +9,7 @@ use crate::plan::Change;
 use crate::reason::Reason;
 use crate::state::State;
 
-/// Content that nothing refers to is kept this long, in milliseconds: an apply uploads it first and names it later.
+/// How long an unreferenced blob is kept, because an apply uploads it before the spec that references it.
 pub const BLOB_KEPT_MS: u64 = 3_600_000;
 
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
@@ -22,7 +22,7 @@ pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     }
 }
 
-/// When the next content nobody refers to is due.
+/// When the next unreferenced blob expires.
 pub(super) fn next_deadline(state: &State, now: Time) -> Option<Time> {
     state.blobs().next()?;
     let referenced = referenced(state);

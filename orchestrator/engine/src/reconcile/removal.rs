@@ -1,4 +1,4 @@
-//! What is to go: dependants stop before what they depend on; then services, projects and volumes are forgotten.
+//! Deletion: stops dependants before their dependencies, then removes services, volumes and projects from State.
 
 use proto::id::ServiceKey;
 
@@ -57,7 +57,7 @@ fn remove_project(draft: &mut Draft<'_>, project: &Project) {
         for volume in mine.iter().filter(|v| !v.removing) {
             draft.change(Change::RemoveVolume { volume: volume.key.clone() }, Vec::new(), Reason::ProjectDeleted);
         }
-        // The project is forgotten when its volumes are: its name is not free before.
+        // Keep the project until its volumes are gone, so that its name cannot be reused before then.
         if !mine.is_empty() {
             return;
         }

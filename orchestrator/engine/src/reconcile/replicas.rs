@@ -1,6 +1,6 @@
-//! Slots missing, surplus or lost, and tasks that fail where they are. One service at a time.
+//! Maintains each service's replicas: fills empty slots, stops surplus tasks, reschedules lost or failing ones.
 //!
-//! Slots with a task of an earlier spec are `rollout`'s.
+//! Slots with an outdated task are left to `rollout`.
 
 use proto::id::{NodeId, Slot};
 use proto::limits::ESCALATE_AFTER_FAILURES;
@@ -64,8 +64,8 @@ fn settle_slot(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Sl
     }
 }
 
-/// Tasks of one spec in a slot: the node of one came back, or one was to replace a failing other. The newest of those that
-/// are as wanted stays.
+/// Resolves duplicate up-to-date tasks in a slot, which arise when a lost node returns or a failing task is
+/// rescheduled. Keeps the newest that is ready or complete.
 fn settle_current(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
     let Some(stays) = tasks.current.iter().rposition(|t| t.is_satisfied()) else { return };
     let keeper = tasks.current[stays];
@@ -87,7 +87,7 @@ fn settle_current(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_
     }
 }
 
-/// A task whose node is lost is replaced elsewhere, unless its data are there: never an empty twin.
+/// Reschedules a task from a lost node, unless its volumes are there: it must not restart with empty ones.
 fn replace_lost(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Slot, tasks: &SlotTasks<'_>) {
     let Some(lost) = tasks.lost.last() else { return };
     if draft.state.is_bound(service, lost) || lost.is_complete() || draft.marked.contains(&lost.node) {
@@ -105,7 +105,7 @@ fn escalate(
     current: &Task,
     tasks: &SlotTasks<'_>,
 ) {
-    // The slot of a global service is its node.
+    // A global service's task cannot move to another node.
     if set.is_global() {
         return;
     }

@@ -1,6 +1,4 @@
-//! The tasks of a service, slot by slot: what `replicas`, `rollout` and `misplaced` look at.
-//!
-//! Never decides.
+//! Groups a service's tasks by slot and classifies them for `replicas`, `rollout` and `misplaced`.
 
 use proto::id::Slot;
 use proto::revision::Time;
@@ -16,17 +14,17 @@ use super::slot_set::SlotSet;
 /// The tasks of one slot.
 #[derive(Debug, Default)]
 pub(super) struct SlotTasks<'a> {
-    /// Of the present spec, on nodes that are heard.
+    /// Up-to-date tasks on nodes that are up.
     pub(super) current: Vec<&'a Task>,
-    /// Of the present spec, on lost nodes.
+    /// Up-to-date tasks on lost nodes.
     pub(super) lost: Vec<&'a Task>,
-    /// Of an earlier spec.
+    /// Tasks with an older spec.
     pub(super) outdated: Vec<&'a Task>,
-    /// Of a global service, of any spec: not on the slot's node, or that is none where the service may be.
+    /// A global service's tasks, of any spec, that are not on the slot's node or whose node is ineligible.
     pub(super) misplaced: Vec<&'a Task>,
     /// Asked to stop, not yet confirmed.
     pub(super) stopping: Vec<&'a Task>,
-    /// Others wait for it to complete: before that it is not done.
+    /// Other services wait for this one to complete, so being ready does not finish its update.
     pub(super) is_job: bool,
 }
 
@@ -62,18 +60,17 @@ fn is_job(state: &State, service: &Service) -> bool {
         && state.services_of(&service.key.project).any(|s| !s.removing && waits(s))
 }
 
-/// Its node is heard.
+/// Whether the task's node is up.
 pub(super) fn is_heard(state: &State, task: &Task) -> bool {
     state.node(task.node).is_some_and(|n| n.is_up())
 }
 
-/// Ready or complete, and heard of.
+/// Whether the task is complete, or ready on a node that is up.
 pub(super) fn serves(state: &State, task: &Task) -> bool {
     task.is_wanted() && task.is_complete() || task.is_satisfied() && is_heard(state, task)
 }
 
-/// When a task of a rollout is done, if nothing happens until then: it stayed ready for long enough, or is complete.
-/// `is_job`: only the latter.
+/// When a new task counts as updated: on completion or, unless `is_job`, after staying ready for the monitor period.
 pub(super) fn done_at(service: &Service, task: &Task, is_job: bool) -> Option<Time> {
     if task.is_satisfied() && task.is_complete() {
         return Some(task.phase_since);
@@ -82,7 +79,7 @@ pub(super) fn done_at(service: &Service, task: &Task, is_job: bool) -> Option<Ti
     Some(since.after_ms(service.policy().monitor_ms))
 }
 
-/// When a task that was started and is not ready is overdue.
+/// The readiness deadline of a task that has started but is not ready.
 pub(super) fn overdue_at(service: &Service, task: &Task) -> Option<Time> {
     let started = matches!(task.status.phase, Phase::Starting | Phase::Running);
     let since = service.rollout.as_ref().map_or(task.phase_since, |r| r.began.max(task.phase_since));
@@ -92,17 +89,17 @@ pub(super) fn overdue_at(service: &Service, task: &Task) -> Option<Time> {
 // === impl SlotTasks ===
 
 impl<'a> SlotTasks<'a> {
-    /// A task of the present spec has been ready for long enough, or is complete.
+    /// An up-to-date task that has been ready for the monitor period, or is complete.
     pub(super) fn done(&self, service: &Service, now: Time) -> Option<&'a Task> {
         self.current.iter().rev().find(|t| done_at(service, t, self.is_job).is_some_and(|at| at <= now)).copied()
     }
 
-    /// Its change began where none of its slot may be any more.
+    /// Whether the slot has an up-to-date task on a node where it no longer belongs.
     pub(super) fn began_elsewhere(&self, service: &Service) -> bool {
         self.misplaced.iter().any(|t| t.spec_hash == service.spec_hash)
     }
 
-    /// Those on nodes that are heard, or of an earlier spec, and for a global service on the slot's own node.
+    /// The slot's current and outdated tasks, excluding lost, misplaced and stopping ones.
     pub(super) fn at_home(&self) -> impl Iterator<Item = &'a Task> {
         self.current.iter().chain(&self.outdated).copied()
     }
@@ -112,25 +109,25 @@ impl<'a> SlotTasks<'a> {
         service.stop_first_of(self.outdated.iter().chain(&self.stopping).copied())
     }
 
-    /// A task of an earlier spec serves.
+    /// The newest outdated task that is still serving.
     pub(super) fn served_by(&self, state: &State) -> Option<&'a Task> {
         self.outdated.iter().rev().find(|t| serves(state, t)).copied()
     }
 }
 
-/// How far a slot of a rollout is.
+/// A slot's progress in a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SlotProgress {
-    /// It serves as before, or nothing serves yet.
+    /// The slot has no up-to-date task yet.
     Waits,
     /// Its new task is being prepared or started.
     Begun,
-    /// Its new task is ready and has to stay so for a while.
+    /// The new task is ready and in its monitor period.
     Ready,
     Done,
 }
 
-/// How far each slot that has tasks is.
+/// The rollout progress of each slot that has tasks.
 pub fn progress(state: &State, service: &Service, now: Time) -> BTreeMap<Slot, SlotProgress> {
     let far = |tasks: &SlotTasks<'_>| match (tasks.done(service, now), tasks.current.last()) {
         (Some(_), _) => SlotProgress::Done,

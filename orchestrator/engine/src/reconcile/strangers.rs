@@ -1,4 +1,4 @@
-//! Containers of ours that no set mentions: those whose stop was confirmed are stopped, the others kept and listed.
+//! Orphaned containers: stops those whose task has already ended, and keeps and reports the rest.
 
 use proto::assignment::Verdict;
 

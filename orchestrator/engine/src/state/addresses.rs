@@ -1,4 +1,4 @@
-//! Addresses of a node's subnet: which are free, and when one that rests can be given again.
+//! IP allocation in a node's subnet. A released address is not reused until a cool-down has passed.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -8,7 +8,7 @@ use super::State;
 use crate::model::Node;
 use crate::model::network::task_hosts;
 
-/// Those after the one given last come first.
+/// The node's free addresses in round-robin order, starting after the last one allocated.
 pub(super) fn free_addresses<'a>(state: &'a State, node: &Node, now: Time) -> impl Iterator<Item = (IpAddr, u32)> + 'a {
     let hosts = task_hosts(&node.network);
     let start = if hosts.contains(&(node.last_host + 1)) { node.last_host + 1 } else { hosts.start };
@@ -19,15 +19,15 @@ pub(super) fn free_addresses<'a>(state: &'a State, node: &Node, now: Time) -> im
     })
 }
 
-/// Is there an address for one more task at `now`, once `given` of the free ones are given away?
+/// Whether an address is still free at `now` after `given` more are allocated.
 pub(crate) fn has_free_address(state: &State, node: &Node, given: usize, now: Time) -> bool {
-    // Each task has one address: counting decides unless the subnet is nearly used up.
+    // Fast path: each task has one address, so counting is enough unless the subnet is nearly full.
     let hosts = task_hosts(&node.network);
     let taken = state.usage.get(&node.info.id).map_or(0, |u| u.tasks as usize);
     given + taken + state.resting.len() < hosts.len() || free_addresses(state, node, now).nth(given).is_some()
 }
 
-/// When the first address of a node whose addresses are all taken has rested; `None`: one is free, or none rests.
+/// When a full subnet's first address leaves its cool-down; `None` if one is free or none is cooling down.
 pub(crate) fn address_free_at(state: &State, node: &Node, now: Time) -> Option<Time> {
     if has_free_address(state, node, 0, now) {
         return None;

@@ -1,6 +1,7 @@
-//! The audit as State keeps it: three rings, so that nobody pushes out what changed by reading or by being refused.
+//! The audit log in State. Changes, secret reads and denials have separate ring buffers, so they cannot evict each
+//! other.
 //!
-//! Nothing takes a record away or changes it but the next one of its ring when that is full; what went is counted.
+//! Records are immutable and are dropped only when their ring is full. Dropped records are counted.
 
 use imbl::Vector;
 use proto::limits::{AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT};
@@ -26,12 +27,11 @@ struct RecordRing {
     lost: u64,
 }
 
-/// How many records went because newer ones came.
+/// The number of records evicted from each ring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AuditLoss {
     pub changes: u64,
     pub reads: u64,
-    /// Of what was refused.
     pub refusals: u64,
 }
 
@@ -43,7 +43,7 @@ impl Audit {
         self.made
     }
 
-    /// What is no longer kept.
+    /// The number of evicted records by kind.
     pub fn lost(&self) -> AuditLoss {
         AuditLoss { changes: self.changes.lost, reads: self.reads.lost, refusals: self.refusals.lost }
     }
@@ -57,7 +57,7 @@ impl Audit {
         })
     }
 
-    /// Keeps a record, whose number is the next.
+    /// Appends a record, which must have the next number.
     pub(super) fn push(&mut self, record: AuditRecord) {
         self.made += 1;
         debug_assert_eq!(record.number, self.made, "records are numbered without gaps");
@@ -73,7 +73,7 @@ impl Audit {
         ring.kept.push_back(Arc::new(record));
     }
 
-    /// What does not hold, in words.
+    /// Describes each violated invariant.
     pub(super) fn violations(&self) -> Vec<String> {
         let rings = [
             (&self.changes, AUDIT_CHANGES_KEPT),
@@ -90,7 +90,7 @@ impl Audit {
         if all != self.made {
             found.push(format!("the audit made {} records and knows of {all}", self.made));
         }
-        // A walk over all of it at each change would cost more than it tells: the newest are looked at.
+        // Check only the newest two; a full scan after every command would be too slow.
         for (ring, _) in rings {
             let newest: Vec<u64> = ring.kept.iter().rev().take(2).map(|record| record.number).collect();
             if newest.first().is_some_and(|n| *n > self.made) || matches!(newest[..], [a, b] if a <= b) {
@@ -133,7 +133,7 @@ mod tests {
         }
     }
 
-    /// Who is refused, or reads, as often as it likes pushes out no change.
+    /// No number of denials or reads evicts a change record.
     #[test]
     fn each_kind_has_a_ring_of_its_own_and_what_it_loses_is_counted() {
         let mut audit = Audit::default();

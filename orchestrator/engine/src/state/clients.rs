@@ -1,4 +1,4 @@
-//! Outcomes by request id, so that a resent change is answered and not done again.
+//! Deduplicates retried commands by remembering their outcomes by request id.
 
 use imbl::OrdMap;
 use proto::id::RequestId;
@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use crate::outcome::Outcome;
 
-/// Remembered outcomes of client sessions, the longest unused forgotten first.
+/// Recent outcomes per client session, with LRU eviction of sessions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]
 pub(super) struct Clients {
     sessions: OrdMap<u64, Arc<Session>>,
     by_use: OrdMap<(u64, u64), ()>,
     uses: u64,
-    /// The youngest forgotten session's second of birth: an unknown session born until then may be it.
+    /// The latest start time of any evicted session. An unknown client that started by then may have been evicted.
     #[serde(default)]
     forgotten_until_s: u64,
 }
@@ -24,12 +24,12 @@ pub(super) struct Clients {
 struct Session {
     used: u64,
     highest: u64,
-    /// In order of their numbers.
+    /// Sorted by sequence number.
     #[serde(with = "as_map")]
     outcomes: Vec<(u64, StoredOutcome)>,
 }
 
-/// An outcome as it is kept: a session is copied at each of its changes, so that copying must cost nothing.
+/// An outcome that is cheap to clone, because a session is cloned on each of its requests.
 #[derive(Debug, Clone, PartialEq)]
 enum StoredOutcome {
     Done(Revision, bool),
@@ -54,7 +54,7 @@ impl From<&StoredOutcome> for Outcome {
     }
 }
 
-/// Outcomes by number, on disk.
+/// Serializes the outcomes as a map keyed by sequence number.
 mod as_map {
     use super::{Outcome, StoredOutcome};
     use serde::{Deserialize, Deserializer, Serializer};
@@ -75,23 +75,23 @@ mod as_map {
     }
 }
 
-/// What is known of a request.
+/// The result of looking up a request id.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum RequestLookup {
     /// It has not been seen.
     New,
-    /// It was done, with this outcome.
+    /// Already applied, with this outcome.
     Known(Box<Outcome>),
-    /// It may have been done.
+    /// Too old to tell whether it was applied.
     Forgotten,
-    /// Its client says that it was born so many seconds from now.
+    /// The client's start time is this many seconds in the future.
     Ahead(u64),
 }
 
 // === impl Session ===
 
 impl Session {
-    /// Where the outcome of a number is, or would be.
+    /// Binary search for a sequence number.
     fn at(&self, sequence: u64) -> Result<usize, usize> {
         self.outcomes.binary_search_by_key(&sequence, |(number, _)| *number)
     }
@@ -109,7 +109,7 @@ impl Session {
 // === impl Clients ===
 
 impl Clients {
-    /// `now`: the leader's wall clock when it took the request; `None`: of a State that did not go by it.
+    /// Looks up a request. `now` is the leader's wall time for the command, or `None` in older State versions.
     pub(super) fn recall(&self, request: RequestId, now: Option<Wall>) -> RequestLookup {
         let ahead_s = now.map_or(0, |now| request.born_s().saturating_sub(now.0 / 1_000));
         match self.sessions.get(&request.client) {
@@ -126,8 +126,8 @@ impl Clients {
         }
     }
 
-    /// Until when an unknown session may be a forgotten one. A moment that has not come yet was written by a clock that was
-    /// ahead, or for a client's that was: by it every new client would be refused. Then only what may still be sent again counts.
+    /// The eviction cutoff. A cutoff in the future comes from a fast clock and would reject every new client, so it is
+    /// replaced by the start of the retry window.
     fn forgotten_until_s(&self, now: Option<Wall>) -> u64 {
         match now.map(|now| now.0 / 1_000) {
             Some(now_s) if self.forgotten_until_s > now_s => now_s.saturating_sub(RESENT_WITHIN_S),
@@ -154,7 +154,7 @@ impl Clients {
             self.by_use.remove(&(used, client));
             self.sessions.remove(&client);
             let born_s = RequestId { client, sequence: 0 }.born_s();
-            // Of a client whose clock is ahead nothing is kept in mind: all others would be refused for it.
+            // A client with a fast clock must not raise the cutoff, or all other new clients would be rejected.
             let is_ahead = now.is_some_and(|now| born_s > now.0 / 1_000);
             self.forgotten_until_s = self.forgotten_until_s(now).max(if is_ahead { 0 } else { born_s });
         }
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(clients.recall(younger, NOW), RequestLookup::New);
     }
 
-    /// Clients that were born at a second, as many as push all earlier ones out.
+    /// Adds enough clients started at `born_s` to evict all earlier ones.
     fn crowd(clients: &mut Clients, born_s: u64, now: Option<Wall>) {
         for client in 0..CLIENT_SESSIONS_KEPT as u64 {
             clients.remember(RequestId { client: born_s << 32 | client, sequence: 1 }, &done(1), now);
@@ -215,7 +215,7 @@ mod tests {
         let of = |born_s: u64| RequestId { client: born_s << 32 | 0xabc, sequence: 1 };
         let mut clients = Clients::default();
         assert_eq!(clients.recall(of(BORN + 1 + DAY_S), NOW), RequestLookup::Ahead(DAY_S));
-        // Half an hour may be, and is forgotten like others.
+        // Half an hour of clock skew is accepted, and the session is evicted like any other.
         assert_eq!(clients.recall(of(BORN + 1_800), NOW), RequestLookup::New);
         clients.remember(of(BORN + 1_800), &done(1), NOW);
         crowd(&mut clients, BORN, NOW);

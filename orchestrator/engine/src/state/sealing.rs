@@ -1,4 +1,4 @@
-//! Which key seals what: questions to State about the sealing key.
+//! Queries on State about sealing keys: which is in use, what it encrypts, and which servers have it.
 
 use proto::id::ServerId;
 
@@ -8,12 +8,11 @@ use crate::model::{RotationPhase, SealedPart, Sealing};
 // === impl State ===
 
 impl State {
-    /// What is known of the sealing key.
     pub fn sealing(&self) -> &Sealing {
         &self.sealing
     }
 
-    /// Id of the key that is to be sealed with. `None`: nothing is sealed yet, a server has one key only.
+    /// The id of the key to encrypt with; `None` before anything is encrypted, when servers have only one key.
     pub fn key_in_use(&self) -> Option<&str> {
         match &self.sealing.rotation {
             Some(rotation) if rotation.phase == RotationPhase::Resealing => Some(&rotation.to),
@@ -21,24 +20,24 @@ impl State {
         }
     }
 
-    /// What is sealed with a key, beside the digest key: the authority, then secrets in order of digest.
+    /// The items encrypted with `key`, except the digest key: the CA key first, then secrets by digest.
     pub fn sealed_with<'a>(&'a self, key: &'a str) -> impl Iterator<Item = SealedPart> + 'a {
         let authority = self.authority.iter().filter(move |authority| authority.key.key_id() == Some(key));
         let blobs = self.blobs.values().filter(move |blob| blob.content.key_id() == Some(key));
         authority.map(|_| SealedPart::Authority).chain(blobs.map(|blob| SealedPart::Blob(blob.digest.clone())))
     }
 
-    /// The servers that have not said that they have a key.
+    /// The servers whose latest announcement lacks `key`.
     pub fn lacking<'a>(&'a self, key: &'a str) -> impl Iterator<Item = ServerId> + 'a {
         self.servers.values().filter(move |server| !server.info.has_key(key)).map(|server| server.info.id)
     }
 
-    /// The servers that said that they have a key, and not that they gave it up.
+    /// The servers whose latest announcement includes `key`.
     pub fn holding<'a>(&'a self, key: &'a str) -> impl Iterator<Item = ServerId> + 'a {
         self.servers.values().filter(move |server| server.info.has_key(key)).map(|server| server.info.id)
     }
 
-    /// How many things are sealed.
+    /// The number of secrets, plus one for the CA key.
     pub fn sealed_count(&self) -> usize {
         let blobs = self.blobs.values().filter(|blob| blob.content.key_id().is_some()).count();
         blobs + usize::from(self.authority.is_some())

@@ -1,6 +1,6 @@
-//! A command's record in the audit: made of the command and its outcome, in the same breath as the change.
+//! Builds a command's audit record, in the same `apply` as the change itself.
 //!
-//! Never of contents: names, numbers and reasons only.
+//! Records contain only names, numbers and reasons, never the contents of specs or secrets.
 
 use proto::id::{ProjectName, ServiceKey};
 use proto::limits::AUDIT_TEXT_MAX;
@@ -12,7 +12,7 @@ use crate::command::{Command, Enrolling, Steer};
 use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant};
 use crate::outcome::{Outcome, Rejection};
 
-/// What a command is about.
+/// The fields of an audit record that come from the command.
 struct What {
     call: String,
     project: String,
@@ -20,7 +20,7 @@ struct What {
     detail: String,
 }
 
-/// Keeps what somebody asked for and what became of it.
+/// Appends an audit record for a command and its outcome.
 pub(super) fn record(state: &mut State, by: &Asker, command: &Command, outcome: &Outcome) {
     let Some(what) = what(command) else { return };
     let (object, told, became) = match (command, outcome) {
@@ -56,7 +56,7 @@ pub(super) fn record(state: &mut State, by: &Asker, command: &Command, outcome: 
     state.audit.push(record);
 }
 
-/// Changes nothing: that it is in the log is all.
+/// `NoteAccess` changes nothing itself; `record` writes its audit record.
 pub(super) fn note(state: &State, _note: &AuditNote) -> Outcome {
     super::done(state, false)
 }
@@ -74,7 +74,7 @@ fn why(rejection: &Rejection) -> String {
     }
 }
 
-/// `None`: nobody asks for it but this cluster itself.
+/// Describes a command for the audit log; `None` for internal commands, which are not audited.
 fn what(command: &Command) -> Option<What> {
     let about = |call: &str, project: &str, object: String, detail: String| {
         Some(What { call: call.to_owned(), project: project.to_owned(), object, detail })
@@ -163,9 +163,9 @@ fn joined(detail: String, more: String) -> String {
     if detail.is_empty() { more } else { format!("{detail}: {more}") }
 }
 
-/// At most so long, on one line: what others wrote must not look like records of ours.
+/// Truncates text and replaces control characters, so that user input cannot forge audit lines.
 fn short(text: &str) -> String {
-    // Almost all are, and there are thousands a second.
+    // Fast path for short printable ASCII; this runs thousands of times a second.
     if text.len() <= AUDIT_TEXT_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return text.to_owned();
     }

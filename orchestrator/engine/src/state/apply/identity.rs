@@ -1,4 +1,4 @@
-//! Commands about who is known. Whether a token still holds is decided here, so that no race uses it twice.
+//! Commands for the CA, join tokens and identities. Tokens are validated here, so that a race cannot overuse one.
 
 use proto::digest::same;
 use proto::identity::{OperatorName, Subject};
@@ -11,7 +11,7 @@ use crate::model::{Authority, Grant, Identity, Token};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::PRESENT_WALL;
 
-/// How long a token that nobody can use any more is still listed, in milliseconds of wall time.
+/// How long an expired token stays listed.
 const OVER_KEPT_MS: u64 = 24 * 3_600_000;
 
 pub(super) fn found(state: &mut State, authority: &Authority) -> Outcome {
@@ -24,7 +24,7 @@ pub(super) fn found(state: &mut State, authority: &Authority) -> Outcome {
 
 pub(super) fn put_token(state: &mut State, token: &Token) -> Outcome {
     let now = state.wall;
-    // It was dated by the server that was asked for it, and is judged by the one that leads.
+    // Re-date the token on the leader's clock, which is the one that checks its expiry.
     let dated = (state.version >= PRESENT_WALL).then(|| {
         let life_ms = token.expires.0.saturating_sub(token.made.0);
         Token { made: now, expires: Wall(now.0.saturating_add(life_ms)), ..token.clone() }
@@ -60,12 +60,12 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
     }
     let subject = subject(&token, who)?;
     let known = state.identities.get(&subject);
-    // An answer that was lost on its way is asked for again: the same key under the same token uses nothing up.
+    // A retry after a lost response (same key, same token) succeeds without counting as another use.
     if known.is_some_and(|k| k.key == key && k.token == id) && state.wall < token.expires {
         return Ok(subject);
     }
     token.standing(state.wall).map_err(|why| over(&token, why))?;
-    // Its server's own host says who it is.
+    // A `Node` grant was issued over a server's unix socket, so the agent is trusted to be that node.
     let is_vouched_for = matches!(token.grant, Grant::Node(_));
     match known {
         Some(known) if known.key != key && !is_vouched_for => return Err(taken(subject)),
@@ -104,8 +104,8 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
     Ok(subject)
 }
 
-/// A node that is there without an identity joined on this host; a token does not take its place, unless its identity
-/// was revoked: that is the operator's word that another key may come.
+/// Whether an operator revoked this node, allowing a new key. Otherwise a token cannot claim the id of an existing
+/// node, even one that joined over a unix socket and has no identity.
 fn was_revoked(state: &State, who: Enrolling) -> bool {
     matches!(who, Enrolling::Agent(node) if state.pardoned.contains(&node))
 }
@@ -122,7 +122,7 @@ fn subject(token: &Token, who: Enrolling) -> Result<Subject, Rejection> {
     }
 }
 
-/// The name of the next who joins by it.
+/// The operator name for the token's next use; a multi-use token appends a number.
 fn numbered(name: &OperatorName, token: &Token) -> OperatorName {
     if token.uses <= 1 {
         return name.clone();
@@ -159,7 +159,7 @@ pub(super) fn revoke(state: &mut State, subject: &Subject) -> Outcome {
     }
     let known = state.identities.remove(subject);
     match subject {
-        // A node that joined on its server's host has no identity; allowing it a key is the same word.
+        // A node that joined over a unix socket has no identity, but revoking it still allows it to enrol.
         Subject::Agent(node) if known.is_some() || state.nodes.contains_key(node) => {
             state.pardoned.insert(*node);
         }

@@ -1,4 +1,4 @@
-//! Images of releases: kept from one to the next, and settled when a node has said what it made a container from.
+//! Pins a service's image when a node reports it, and carries pins over from one release to the next.
 
 use proto::id::TaskId;
 use proto::spec::{ContainerSpec, ProjectSpec};
@@ -9,7 +9,7 @@ use crate::model::Project;
 use crate::outcome::Outcome;
 use crate::state::IMAGES;
 
-/// A spec that does not say which image a name means goes on with the one that the present release has.
+/// Copies the current release's pin to each unpinned service whose image name and platform are unchanged.
 pub(super) fn keep(state: &State, present: Option<&Project>, spec: &mut ProjectSpec) {
     let Some(before) = present.filter(|_| state.version >= IMAGES).map(Project::spec) else { return };
     for (name, service) in &mut spec.services {
@@ -22,14 +22,14 @@ pub(super) fn keep(state: &State, present: Option<&Project>, spec: &mut ProjectS
     }
 }
 
-/// What a running task was made from is what its service's name means from now on. Nothing is replaced by that.
+/// Pins a service to the image that a running task uses. Triggers no rollout.
 pub(super) fn settle(state: &mut State, task: TaskId, id: &str, digest: &str) -> Outcome {
     let Some(task) = state.tasks.get(&task).cloned() else { return done(state, false) };
     let Some(service) = state.services.get(&task.service).cloned() else { return done(state, false) };
     if service.generation != task.generation || service.spec.container.has_fixed_image() {
         return done(state, false);
     }
-    // By its digest other nodes can pull it.
+    // Prefer the digest, which other nodes can pull.
     let id = if digest.is_empty() { id } else { "" };
     let mut settled = (*service).clone();
     fix(&mut Arc::make_mut(&mut settled.spec).container, id, digest);

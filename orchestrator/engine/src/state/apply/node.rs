@@ -13,7 +13,7 @@ use crate::admission;
 use crate::model::{Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 
-/// A node came, or came back with another fingerprint. Its subnet stays its own.
+/// Registers a new node with a free subnet, or updates a known node's details.
 pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
     if let Some(known) = state.nodes.get(&info.id) {
         if *known.info == *info {
@@ -52,8 +52,8 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
     done(state, true)
 }
 
-/// Removes a node with all that it held: tasks are free to be replaced, volumes are forgotten. Its certificate holds no longer,
-/// and it does not come back before it joins again. One that is heard and has something to run is none to be removed.
+/// Removes a node with its tasks, volume records and identity; it must enrol again to return. Rejected if the node is
+/// up and has tasks.
 pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     let Some(known) = state.nodes.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoNode(id)) };
     let tasks: Vec<TaskId> = state.tasks_on(id).map(|task| task.id).collect();
@@ -83,7 +83,7 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     Outcome::NodeRemoved { revision: state.revision, tasks: count, volumes }
 }
 
-/// Gives a node labels and takes some away. Those of its agent stay: where an operator's goes, the agent's counts again.
+/// Sets and removes operator labels. Removing one uncovers the agent's own label of that key, if any.
 pub(super) fn label(
     state: &mut State,
     id: NodeId,
@@ -115,14 +115,14 @@ pub(super) fn label(
     done(state, true)
 }
 
-/// `set disk, zone; removed rack`: values may be nobody else's business.
+/// Formats as `set disk, zone; removed rack`. Values are omitted because they may be sensitive.
 fn labelled(given: &[&str], taken: &[&str]) -> String {
     let parts = [("set", given), ("removed", taken)];
     let told = parts.into_iter().filter(|(_, keys)| !keys.is_empty());
     told.map(|(what, keys)| format!("{what} {}", few(keys))).collect::<Vec<_>>().join("; ")
 }
 
-/// Some of many keys.
+/// Lists the first few keys and counts the rest.
 fn few(keys: &[&str]) -> String {
     const NAMED: usize = 8;
     let named = keys.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");

@@ -1,5 +1,5 @@
-//! Commands about the sealing key. A secret that no key opens cannot come of them, whatever is proposed and when: a key is
-//! sealed with once every server has said that it is on its disk, and given up once nothing is sealed with it.
+//! Commands for sealing key rotation. No order of commands can make a secret undecryptable: a key is used only after
+//! every server has announced it, and retired only when nothing is encrypted with it.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use crate::model::sealing::RETIRED_KEPT;
 use crate::model::{Authority, Blob, Content, KeyRotation, RotationPhase, SealedPart, Sealing};
 use crate::outcome::{Outcome, Rejection};
 
-/// What events of it are about.
+/// The subject of key rotation events.
 const SUBJECT: &str = "sealing-key";
 
-/// Begins a rotation; or, while nothing is sealed with the new key, lets another one take its place.
+/// Starts a rotation, or changes its target key while that key is not in use yet.
 pub(super) fn begin(state: &mut State, to: &str) -> Outcome {
     let Some(used) = state.key_in_use().map(str::to_owned) else {
         return Outcome::Rejected(Rejection::NotFounded);
@@ -33,7 +33,7 @@ pub(super) fn begin(state: &mut State, to: &str) -> Outcome {
     done(state, true)
 }
 
-/// From now on the new key is used: every server has it.
+/// Switches encryption to the new key, if every server has it.
 pub(super) fn use_new(state: &mut State, to: &str, digest_key: &Content) -> Outcome {
     let wrong = || Outcome::Rejected(Rejection::NoKeyRotation(to.to_owned()));
     let Some(rotation) = state.sealing.rotation.clone().filter(|r| r.to == to && !to.is_empty()) else {
@@ -54,7 +54,7 @@ pub(super) fn use_new(state: &mut State, to: &str, digest_key: &Content) -> Outc
     done(state, true)
 }
 
-/// Seals something anew, if it is still sealed with the old key.
+/// Stores a re-encrypted part, if it is still encrypted with the old key.
 pub(super) fn reseal(state: &mut State, part: &SealedPart, from: &str, content: &Content) -> Outcome {
     let to = state.sealing.rotation.as_ref().filter(|r| r.phase == RotationPhase::Resealing).map(|r| &r.to);
     if to.is_none() || content.key_id() != to.map(String::as_str) {
@@ -67,7 +67,7 @@ pub(super) fn reseal(state: &mut State, part: &SealedPart, from: &str, content: 
                 state.authority = Some(Arc::new(Authority { key: content.clone(), ..(*present).clone() }))
             })
         }
-        // It is the same secret: nobody who refers to it has anything to do.
+        // The plaintext and digest are unchanged, so tasks that use the secret are not affected.
         SealedPart::Blob(digest) => {
             let present = state.blobs.get(digest).filter(|blob| blob.content.key_id() == Some(from)).cloned();
             present.map(|present| {
@@ -78,7 +78,7 @@ pub(super) fn reseal(state: &mut State, part: &SealedPart, from: &str, content: 
     done(state, changed.is_some())
 }
 
-/// Gives the old key up, if nothing is sealed with it.
+/// Retires the old key, if nothing is encrypted with it any more.
 pub(super) fn finish(state: &mut State, to: &str) -> Outcome {
     let rotation = state.sealing.rotation.clone();
     let Some(rotation) = rotation.filter(|r| r.to == to && r.phase == RotationPhase::Resealing) else {
@@ -95,7 +95,7 @@ pub(super) fn finish(state: &mut State, to: &str) -> Outcome {
     done(state, true)
 }
 
-/// A server was removed. What it may know of a key that is not in use yet is made worthless: another one is drawn.
+/// A removed server may know the pending key, so retire that key and have the leader generate another.
 pub(super) fn server_removed(state: &mut State) {
     let spreading = state.sealing.rotation.clone().filter(|r| r.phase == RotationPhase::Spreading);
     if let Some(rotation) = spreading.filter(|r| !r.to.is_empty()) {
