@@ -23,7 +23,6 @@ pub use container::{
 pub use hooks::{Hook, Hooks};
 pub use isolation::{Device, DeviceRequest, Isolation, Namespace};
 pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
-pub use versions::NEWEST;
 
 /// The version of State that knows services which are complete once they end by themselves.
 const COMPLETES: u32 = 10;
@@ -42,8 +41,8 @@ pub struct ProjectSpec {
 }
 
 impl ProjectSpec {
-    /// The State version that knows all its fields: those that came later are not written while they have their default.
-    pub fn version(&self) -> u32 {
+    /// The State version that it needs; `None` if every release can read it.
+    pub fn version(&self) -> Option<u32> {
         versions::needed(self)
     }
 

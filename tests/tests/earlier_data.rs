@@ -12,7 +12,7 @@ use orchestrator::server::{ServerConfig, start};
 use proto::assignment::Assignment;
 use proto::task_state::Phase;
 
-/// SHA-256 over the containers' specs as 230902d wrote them, its first 16 digits.
+/// SHA-256 over the containers' specs as d8e0ddc wrote them, its first 16 digits.
 const SHOP_HASHES: [(&str, &str); 5] = [
     ("cart", "b47108101ec86d49"),
     ("front", "ecdb65ed6bf22bc1"),

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::model::as_bytes;
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token};
 use super::plan::Plan;
-use super::state::versions::{IMAGES, NODE_REMOVAL, RESTARTS, SLOT_VOLUMES};
+use super::state::versions::{FIRST_RELEASE, FIRST_VERSION, IMAGES, NODE_REMOVAL, SLOT_VOLUMES};
 
 /// A command with the time it was accepted at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,12 +168,8 @@ pub enum Enrolling {
 }
 
 impl Command {
-    /// What a node says of its tasks, for a State of this version: an earlier one has no place for restarts, or for volumes
-    /// without a name.
+    /// What a node says of its tasks, for a State of this version: an earlier one has no place for volumes without a name.
     pub fn report_statuses(node: NodeId, mut reports: Vec<(TaskId, TaskStatus)>, version: u32) -> Command {
-        if version < RESTARTS {
-            reports.iter_mut().for_each(|(_, status)| status.restarts = None);
-        }
         if version < SLOT_VOLUMES {
             reports.iter_mut().for_each(|(_, status)| status.volumes.clear());
         }
@@ -186,33 +182,16 @@ impl Command {
     pub fn version(&self) -> u32 {
         match self {
             Command::RaiseVersion { to } => *to,
-            Command::SteerRollout { .. } => 2,
-            Command::LabelNode { .. } => 8,
+            // A new server takes calls once it has an authority, so no call comes before the first raise.
+            Command::FoundAuthority { .. } => FIRST_RELEASE,
             Command::RemoveNode { .. } | Command::PutToken { token: Token { grant: Grant::Node(_), .. } } => {
                 NODE_REMOVAL
             }
             Command::SettleImage { .. } => IMAGES,
-            Command::BeginKeyRotation { .. }
-            | Command::UseNewKey { .. }
-            | Command::Reseal { .. }
-            | Command::FinishKeyRotation { .. } => 7,
-            Command::PutServer { info } if !info.sealing_keys.is_empty() => 7,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {
                 SLOT_VOLUMES
             }
-            Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| s.restarts.is_some()) => RESTARTS,
-            Command::PutServer { .. }
-            | Command::PromoteServer { .. }
-            | Command::RemoveServer { .. }
-            | Command::PutToken { token: Token { grant: Grant::Server, .. } }
-            | Command::Enrol { who: Enrolling::Server(_), .. } => 6,
-            Command::FoundAuthority { .. }
-            | Command::PutToken { .. }
-            | Command::RevokeToken { .. }
-            | Command::Enrol { .. }
-            | Command::RevokeIdentity { .. } => 3,
-            Command::NoteAccess { .. } => 5,
-            Command::PutProject { spec, .. } => spec.version(),
+            Command::PutProject { spec, .. } => spec.version().unwrap_or(FIRST_VERSION),
             Command::ApplyPlan { plan } => plan.version(),
             Command::Bootstrap { .. }
             | Command::PutBlob { .. }
@@ -221,7 +200,21 @@ impl Command {
             | Command::ScaleService { .. }
             | Command::RegisterNode { .. }
             | Command::ReportStatuses { .. }
-            | Command::ReportConditions { .. } => 1,
+            | Command::ReportConditions { .. }
+            | Command::SteerRollout { .. }
+            | Command::LabelNode { .. }
+            | Command::PutToken { .. }
+            | Command::RevokeToken { .. }
+            | Command::Enrol { .. }
+            | Command::RevokeIdentity { .. }
+            | Command::NoteAccess { .. }
+            | Command::PutServer { .. }
+            | Command::PromoteServer { .. }
+            | Command::RemoveServer { .. }
+            | Command::BeginKeyRotation { .. }
+            | Command::UseNewKey { .. }
+            | Command::Reseal { .. }
+            | Command::FinishKeyRotation { .. } => FIRST_VERSION,
         }
     }
 }

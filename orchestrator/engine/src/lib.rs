@@ -32,7 +32,4 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::apply::apply;
-pub use state::{
-    AUDITS, KEY_ROTATION, NAMES_PROBLEMS, NODE_LABELS, NODE_REMOVAL, RESTARTS, SERVERS, SLOT_VOLUMES, STATE_VERSION,
-    State,
-};
+pub use state::{FIRST_RELEASE, NAMES_PROBLEMS, NODE_REMOVAL, SLOT_VOLUMES, STATE_VERSION, State};

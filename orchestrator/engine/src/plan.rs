@@ -9,6 +9,7 @@ use std::fmt;
 
 use super::model::{VolumeKey, is_default};
 use super::reason::Reason;
+use super::state::versions::FIRST_VERSION;
 use super::words::span;
 
 /// Changes proposed against one revision.
@@ -170,41 +171,13 @@ impl Plan {
         self.changes.is_empty()
     }
 
-    /// The State version that knows all its changes.
+    /// The State version that knows all its reasons. Every release knows every `Change`; a new one must count here.
     pub fn version(&self) -> u32 {
-        self.changes.iter().map(|p| p.change.version().max(p.reason.version())).max().unwrap_or(1)
+        self.changes.iter().map(|p| p.reason.version()).max().unwrap_or(FIRST_VERSION)
     }
 }
 
 // === impl Change ===
-
-impl Change {
-    /// The State version that knows it.
-    fn version(&self) -> u32 {
-        match self {
-            Change::PrepareTask { .. }
-            | Change::RunTask { .. }
-            | Change::FailSlot { .. }
-            | Change::HoldSlot { .. }
-            | Change::RollBack { .. }
-            | Change::PauseRollout { .. }
-            | Change::FailRollout { .. }
-            | Change::FinishRollout { .. } => 2,
-            Change::StopTask { drain_ms, .. } if *drain_ms > 0 => 2,
-            Change::CreateTask { .. }
-            | Change::StopTask { .. }
-            | Change::LatchGate { .. }
-            | Change::MarkDown { .. }
-            | Change::MarkUp { .. }
-            | Change::ForgetService { .. }
-            | Change::ForgetProject { .. }
-            | Change::RemoveVolume { .. }
-            | Change::ForgetVolume { .. }
-            | Change::ForgetBlob { .. }
-            | Change::JudgeStranger { .. } => 1,
-        }
-    }
-}
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 use super::model::StopFirst;
-use super::state::versions::{HOST_PATHS, SLOT_VOLUMES};
+use super::state::versions::{FIRST_VERSION, HOST_PATHS, SLOT_VOLUMES};
 use super::words::span;
 
 /// Why a change is planned.
@@ -101,17 +101,7 @@ impl Reason {
         match self {
             Reason::Prepares { because: StopFirst::SlotVolume { .. } } => SLOT_VOLUMES,
             Reason::Prepares { because: StopFirst::HostPath { .. } } => HOST_PATHS,
-            Reason::Prepares { .. }
-            | Reason::PredecessorStopped
-            | Reason::NewTaskFailed
-            | Reason::NotReadyInTime { .. }
-            | Reason::NotPlacedInTime { .. }
-            | Reason::NoNodeNow
-            | Reason::TooManyFailed { .. }
-            | Reason::OthersDone
-            | Reason::AllDone => 2,
-            Reason::Misplaced { .. } | Reason::PlacedDone { .. } => 4,
-            _ => 1,
+            _ => FIRST_VERSION,
         }
     }
 

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::engine::Command;
 use crate::engine::model::{Asker, AuditNote};
-use crate::engine::{AUDITS, Command};
 use crate::raft::{Clock, RaftHandle};
 
 /// Refusals that may wait for the log; those beyond are counted only.
@@ -59,9 +59,6 @@ pub async fn keep(mut noted: Noted, raft: RaftHandle, clock: Arc<dyn Clock>, sto
         let left_out = left_out + noted.dropped.swap(0, Ordering::Relaxed);
         if left_out > 0 {
             note.detail = format!("({left_out} refusals before it were not kept) {}", note.detail);
-        }
-        if raft.state().borrow().version() < AUDITS {
-            continue;
         }
         if let Err(error) = raft.propose_by(asker.clone(), None, Command::NoteAccess { note }).await {
             tracing::warn!(who = asker.who, %error, "a refusal is not in the audit");

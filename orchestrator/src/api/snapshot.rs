@@ -66,7 +66,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         state: judged.state.to_owned(),
         image: service.spec.container.image.clone(),
         replicas: SlotSet::of(state, service).count(),
-        global: state.is_global(service),
+        global: service.is_global(),
         ready: counts.ready,
         current: counts.current,
         generation: service.generation,

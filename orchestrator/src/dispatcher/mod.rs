@@ -23,7 +23,7 @@ use crate::access::CallContext;
 use crate::engine::affected_nodes::news;
 use crate::engine::images::unused;
 use crate::engine::model::Task;
-use crate::engine::{AUDITS, Command, Outcome, State, endpoints};
+use crate::engine::{Command, Outcome, State, endpoints};
 use crate::leader::LeaseEvent;
 use crate::pki::certificates::AuthorityWatch;
 use crate::pki::seal::SealError;
@@ -157,16 +157,7 @@ impl Inner {
     }
 
     /// Puts it into the audit that a secret goes to a node. It is not given before that is on disk.
-    async fn note_secret(
-        &self,
-        call: &CallContext,
-        state: &State,
-        task: &Task,
-        file: &FileMount,
-    ) -> Result<(), Status> {
-        if state.version() < AUDITS {
-            return Ok(());
-        }
+    async fn note_secret(&self, call: &CallContext, task: &Task, file: &FileMount) -> Result<(), Status> {
         let service = &task.service;
         let detail = format!("to node {} for {}.{}", task.node, service.service, task.slot.0);
         let note = call.note(service.project.as_str(), format!("secret/{}", file.name), detail);
@@ -239,7 +230,7 @@ impl Agents for Dispatcher {
         };
         let blob = state.blob(&digest).ok_or_else(|| Status::not_found(format!("no content {digest}")))?;
         if blob.kind == BlobKind::Secret {
-            self.inner.note_secret(&call, &state, &task, &file).await?;
+            self.inner.note_secret(&call, &task, &file).await?;
         }
         let content = self.inner.unsealed(&digest)?;
         Ok(Response::new(v1::FetchBlobResponse { kind: blob.kind.into(), content: content.to_vec() }))

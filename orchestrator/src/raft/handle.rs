@@ -35,7 +35,7 @@ use super::peer_door::{PeerDoor, PeerError};
 use super::type_config::{Applied, Encoded, Proposed, Raft};
 use super::wire::{ForwardError, ForwardedCommand, ForwardedCommands, ForwardedOutcomes, Requester, pack, unpack};
 use crate::engine::model::Asker;
-use crate::engine::{AUDITS, Command, NODE_LABELS, Outcome, Rejection, STATE_VERSION, State};
+use crate::engine::{Command, FIRST_RELEASE, Outcome, Rejection, STATE_VERSION, State};
 
 /// Bytes that an entry needs beside its commands.
 const ENTRY_OVERHEAD_BYTES: usize = 1024;
@@ -194,15 +194,13 @@ impl RaftHandle {
     }
 
     /// The same for somebody: what it asks for and what becomes of it is in the audit with the change, as one entry.
-    /// While an earlier version of State is in force, which has no audit, only the change is.
     pub async fn propose_by(
         &self,
         asker: Asker,
         request: Option<RequestId>,
         command: Command,
     ) -> Result<Applied, ProposeError> {
-        let by = Some(asker).filter(|_| self.0.state.borrow().version() >= AUDITS);
-        self.put(Proposed { request, by, command }).await
+        self.put(Proposed { request, by: Some(asker), command }).await
     }
 
     async fn put(&self, proposed: Proposed) -> Result<Applied, ProposeError> {
@@ -226,7 +224,7 @@ impl RaftHandle {
             (state.version(), state.revision())
         };
         // What a command needs is looked for in all of it: not where everything is allowed.
-        let needed = if present >= STATE_VERSION { present } else { proposed.version() };
+        let needed = if present >= STATE_VERSION { present } else { proposed.command.version() };
         if needed > present && !matches!(proposed.command, Command::RaiseVersion { .. }) {
             return Err(Ok(Applied { revision, outcome: Outcome::Rejected(Rejection::TooNew { needed, present }) }));
         }
@@ -283,8 +281,8 @@ impl RaftHandle {
     ) -> Result<Applied, ProposeError> {
         let state_version = self.0.state.borrow().version();
         match self.leads() {
-            // Not every server takes them before that.
-            Err(ProposeError::NotLeader { leader: Some(_) }) if state_version >= NODE_LABELS => {}
+            // A server that has just joined does not know the version in force yet.
+            Err(ProposeError::NotLeader { leader: Some(_) }) if state_version >= FIRST_RELEASE => {}
             _ => return self.propose_by(asker, request, command).await,
         }
         let (version, encoded) = match self.encoded(&Proposed { request, by: Some(asker), command }) {

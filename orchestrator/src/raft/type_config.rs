@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::snapshot_file::SnapshotFile;
 use crate::engine::model::Asker;
-use crate::engine::{AUDITS, Command, Outcome};
+use crate::engine::{Command, Outcome};
 
 openraft::declare_raft_types!(
     /// openraft as this room uses it.
@@ -65,15 +65,6 @@ pub(super) struct Proposed {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) by: Option<Asker>,
     pub(super) command: Command,
-}
-
-// === impl Proposed ===
-
-impl Proposed {
-    /// The State version that it needs.
-    pub(super) fn version(&self) -> u32 {
-        if self.by.is_some() { self.command.version().max(AUDITS) } else { self.command.version() }
-    }
 }
 
 /// What became of one command.

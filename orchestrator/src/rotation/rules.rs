@@ -55,7 +55,7 @@ pub fn needed(state: &State) -> BTreeSet<&str> {
 mod tests {
     use super::*;
     use crate::engine::model::{Authority, Content, Ranges, ServerInfo};
-    use crate::engine::{Command, KEY_ROTATION, Outcome, Stamped, apply};
+    use crate::engine::{Command, FIRST_RELEASE, Outcome, Stamped, apply};
     use proto::id::{BlobDigest, ClusterId, ServerId};
     use proto::revision::{Time, Wall};
     use proto::spec::BlobKind;
@@ -76,7 +76,7 @@ mod tests {
             hostname: "s1".to_owned(),
             peers: String::new(),
             operators: String::new(),
-            understands: KEY_ROTATION,
+            understands: FIRST_RELEASE,
             program: String::new(),
             sealing_keys: keys.iter().map(|key| (*key).to_owned()).collect(),
         };
@@ -91,7 +91,7 @@ mod tests {
         let mut state = State::empty();
         let ranges = Ranges::default();
         say(&mut state, Command::Bootstrap { cluster: ClusterId(1), ranges });
-        say(&mut state, Command::RaiseVersion { to: KEY_ROTATION });
+        say(&mut state, Command::RaiseVersion { to: FIRST_RELEASE });
         say(&mut state, Command::FoundAuthority { authority: Authority { certificate: vec![], key: sealed("a") } });
         state
     }

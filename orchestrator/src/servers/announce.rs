@@ -11,7 +11,7 @@ use tonic::{Code, Request, Status};
 
 use crate::access::{CallContext, Caller};
 use crate::engine::model::ServerInfo;
-use crate::engine::{Command, KEY_ROTATION, Outcome, SERVERS};
+use crate::engine::{Command, Outcome};
 use crate::raft::{Applied, Leadership, Peers, ProposeError, RaftHandle};
 
 /// Before it is request again.
@@ -73,14 +73,9 @@ pub async fn announce(
     let mut last_problem = String::new();
     loop {
         let state = states.borrow_and_update().clone();
-        // An earlier version has no place for it.
-        info.sealing_keys = match state.version() >= KEY_ROTATION {
-            true => keys.borrow_and_update().clone(),
-            false => Vec::new(),
-        };
+        info.sealing_keys = keys.borrow_and_update().clone();
         let is_known = state.server(info.id).is_some_and(|server| server.info == info);
-        let may_be_said = state.version() >= SERVERS || state.cluster().is_none();
-        if !is_known && may_be_said {
+        if !is_known {
             let leads = leadership.borrow_and_update().clone();
             match say(&raft, &peers, &info, &leads, &known).await {
                 Ok(()) => last_problem.clear(),
@@ -92,7 +87,7 @@ pub async fn announce(
             }
         }
         let again = async {
-            if is_known || !may_be_said {
+            if is_known {
                 std::future::pending::<()>().await;
             }
             tokio::time::sleep(AGAIN).await;
@@ -100,7 +95,7 @@ pub async fn announce(
         tokio::select! {
             () = stop.cancelled() => return,
             () = again => {}
-            changed = states.changed(), if is_known || !may_be_said => if changed.is_err() { return },
+            changed = states.changed(), if is_known => if changed.is_err() { return },
             changed = keys.changed() => if changed.is_err() { return },
         }
     }

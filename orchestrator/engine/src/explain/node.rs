@@ -91,7 +91,7 @@ fn load(state: &State, node: &Node) -> String {
 }
 
 fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
-    let is_global = |t: &Task| state.service(&t.service).is_some_and(|s| state.is_global(s));
+    let is_global = |t: &Task| state.service(&t.service).is_some_and(|s| s.is_global());
     let is_bound = |t: &Task| state.service(&t.service).is_some_and(|s| state.is_bound(s, t));
     let waits = tasks.iter().filter(|t| t.is_wanted() && (is_bound(t) || is_global(t))).count();
     let because = match tasks.iter().any(|t| t.is_wanted() && is_global(t)) {
@@ -172,7 +172,7 @@ fn cannot_hold(state: &State, node: &Node) -> Vec<String> {
         filter::judge(state, &ledger, &wanted, node).err()
     };
     let without = state.services().filter(|service| super::unplaced(state, service) > 0);
-    let without = without.filter(|s| !state.is_global(s) || global::lacks_its_task(state, s, node));
+    let without = without.filter(|s| !s.is_global() || global::lacks_its_task(state, s, node));
     let lines = without.filter_map(|s| Some(format!("{} cannot be placed here: {}", s.key, refusal(s)?))).collect();
     capped(lines, "see `ctl get services`")
 }

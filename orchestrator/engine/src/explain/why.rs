@@ -145,7 +145,7 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
         _ => String::new(),
     };
     // A lost one is replaced on another node: if none takes it, each says why.
-    let is_replaced = judged.state == "lost" && !state.is_bound(service, of) && !state.is_global(service);
+    let is_replaced = judged.state == "lost" && !state.is_bound(service, of) && !service.is_global();
     let elsewhere = is_replaced.then(|| NoNode::judge(state, service, Some(of.node)));
     let why_not_elsewhere = elsewhere.filter(|n| n.fit == 0).map(|n| n.by_filter()).unwrap_or_default();
     let start = match status.restarts_told() {
@@ -236,7 +236,7 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement, wall: W
         ("failed", _) => "nothing by itself: fix the cause and apply again".to_owned(),
         ("unhealthy", _) if of.status.is_about_hooks() => "it runs on; mend the command and apply again".to_owned(),
         ("unhealthy", _) => of_unhealthy(service, of),
-        ("lost", _) if state.is_global(service) => {
+        ("lost", _) if service.is_global() => {
             "it waits for its node: a global service is on no other instead".to_owned()
         }
         ("lost", _) if state.is_bound(service, of) => {

@@ -31,7 +31,7 @@ pub use task::{Setback, Task};
 pub use usage::Usage;
 pub use volume::{Volume, VolumeKey};
 
-/// What State version 1 did not know is not written while it has its default: earlier bytes stay as they were.
+/// For fields that are not written while they have their default, so that older servers can read the rest.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -31,11 +31,9 @@ pub struct Node {
     /// Last revision that changed its fingerprint, its labels or its reachability.
     pub modified: Revision,
     /// The labels that operators gave it: each wins over one of its agent's own, which are in `info`.
-    // Since version 8.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
     /// The revision that last changed them; 0: none has.
-    // Since version 8.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labelled: Revision,
 }

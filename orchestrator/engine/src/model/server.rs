@@ -20,7 +20,7 @@ pub struct ServerInfo {
     pub understands: u32,
     /// The version of its program.
     pub program: String,
-    /// Ids of the sealing keys that it has on disk. Since version 7; before, nobody says so.
+    /// Ids of the sealing keys that it has on disk.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealing_keys: Vec<String>,
 }

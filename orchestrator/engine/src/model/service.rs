@@ -3,7 +3,8 @@
 use proto::id::{ServiceKey, ServiceName};
 use proto::revision::{Revision, Uid, Wall};
 use proto::spec::{
-    Collision, HealthSpec, MountSource, PortMode, PortSpec, ServiceSpec, UpdateOrder, UpdateSpec, VolumeSpec,
+    Collision, HealthSpec, MountSource, PortMode, PortSpec, ServiceMode, ServiceSpec, UpdateOrder, UpdateSpec,
+    VolumeSpec,
 };
 use proto::task_state::Phase;
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,11 @@ pub struct Service {
 }
 
 impl Service {
+    /// Whether it has one task on each eligible node instead of a number of replicas.
+    pub fn is_global(&self) -> bool {
+        self.spec.mode == ServiceMode::Global
+    }
+
     /// Ports that Docker itself binds on the task's host.
     pub fn host_ports(&self) -> Vec<PortSpec> {
         self.spec.ports.iter().filter(|p| p.mode == PortMode::Host).cloned().collect()
@@ -136,11 +142,6 @@ pub fn replacement_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpe
 /// The same since version 10 of State: a task also holds what it was made with.
 pub fn whole_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> String {
     proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health, &spec.reservations))
-}
-
-/// The same before version 5 of State, whose health checks changed under tasks that ran.
-pub fn container_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> String {
-    proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec)))
 }
 
 fn host_ports(spec: &ServiceSpec) -> Vec<&PortSpec> {

@@ -61,9 +61,8 @@ pub struct Task {
     /// The task it takes the place of, while it is prepared for that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub succeeds: Option<TaskId>,
-    /// How its health is judged. Absent before version 5: then as its service's spec says.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub health: Option<HealthSpec>,
+    /// The health check that it was created with.
+    pub health: HealthSpec,
 }
 
 /// Something that went wrong with a task: its process ended, it was unhealthy, or it could not be prepared again and again.

@@ -109,7 +109,7 @@ impl TaskRequirements {
         let volumes = volumes.collect();
         let mut host_ports = service.host_ports();
         host_ports.retain(|p| p.published != 0);
-        let is_global = state.is_global(service);
+        let is_global = service.is_global();
         TaskRequirements {
             key: service.key.clone(),
             spec: Arc::clone(&service.spec),

@@ -61,7 +61,7 @@ pub fn place_on(state: &State, ledger: &FreeCapacity, service: &Service, id: Nod
         Ok(()) => Ok(id),
         Err(refusal) => {
             let refusals = BTreeMap::from([(refusal.kind().into_owned(), (1, refusal.to_string()))]);
-            let (only, has_data) = (Some(node.info.hostname.clone()), !state.is_global(service));
+            let (only, has_data) = (Some(node.info.hostname.clone()), !service.is_global());
             Err(Unplaceable { nodes: 1, refusals, only, has_data })
         }
     }

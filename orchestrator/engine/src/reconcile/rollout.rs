@@ -365,7 +365,7 @@ fn prepare(
             let change = Change::PrepareTask { service: service.key.clone(), slot, node, succeeds: old.id };
             let mut requires = draft.requires_node(service, node);
             requires.push(Requires::Task(old.id, old.modified));
-            let told = Some(Reason::Prepares { because }).filter(|reason| knows(draft.state, reason));
+            let told = Some(Reason::Prepares { because }).filter(|reason| reason.version() <= draft.state.version());
             draft.change(change, requires, told.unwrap_or(Reason::Prepares { because: StopFirst::Asked }));
         }
         Err(why) => hold(draft, service, slot, why, turns),
@@ -409,16 +409,11 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
     let key = service.key.clone();
     let is_whole = undone == 0 && (done > 0 || *set == SlotSet::Replicas(0));
     if is_whole && !slots.values().any(|t| !t.outdated.is_empty() || !t.misplaced.is_empty()) {
-        let told = Some(Reason::PlacedDone { without_node }).filter(|r| without_node > 0 && knows(draft.state, r));
-        draft.change(Change::FinishRollout { service: key }, requires(service, &[]), told.unwrap_or(Reason::AllDone));
+        let reason = if without_node > 0 { Reason::PlacedDone { without_node } } else { Reason::AllDone };
+        draft.change(Change::FinishRollout { service: key }, requires(service, &[]), reason);
     } else if rollout.is_running() && undone > 0 && undone == failed {
         draft.change(Change::FailRollout { service: key }, requires(service, &[]), Reason::OthersDone);
     }
-}
-
-/// May the log say so?
-fn knows(state: &State, reason: &Reason) -> bool {
-    reason.version() <= state.version()
 }
 
 // --- What passes share ---

@@ -37,7 +37,7 @@ pub fn slot_of(node: &Node) -> Slot {
 impl SlotSet {
     /// Of a service as State is now.
     pub fn of(state: &State, service: &Service) -> SlotSet {
-        if !state.is_global(service) {
+        if !service.is_global() {
             return SlotSet::Replicas(service.spec.replicas);
         }
         let nodes = state.nodes().filter(|n| may_hold(&service.spec, n).is_ok());

@@ -18,7 +18,6 @@ use imbl::{OrdMap, OrdSet, Vector};
 use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, ServiceName, Slot, TaskId};
 use proto::identity::Subject;
 use proto::revision::{Epoch, Revision, Time, Uid, Wall};
-use proto::spec::ServiceMode;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,11 +29,8 @@ use super::model::{
 use super::outcome::Outcome;
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
-pub use versions::{
-    AUDITS, IMAGES, KEY_ROTATION, NAMES_PROBLEMS, NODE_LABELS, NODE_REMOVAL, PRESENT_WALL, RESTARTS, SERVERS,
-    SLOT_VOLUMES, STATE_VERSION,
-};
-use versions::{FIRST_VERSION, GLOBALS, KILLS, OWN_CHECKS, REMOVED_SERVERS, RESERVATIONS, ROLLOUTS, SLOW_STARTS};
+pub use versions::{FIRST_RELEASE, IMAGES, NAMES_PROBLEMS, NODE_REMOVAL, PRESENT_WALL, SLOT_VOLUMES, STATE_VERSION};
+use versions::{FIRST_VERSION, KILLS, RESERVATIONS, SLOW_STARTS};
 
 /// Everything that is true, as of one revision.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -275,7 +271,7 @@ impl State {
     pub fn is_member(&self, id: ServerId) -> bool {
         self.servers.is_empty() || self.servers.contains_key(&id) || self.identities.contains_key(&Subject::Server(id))
     }
-    /// Was this server removed? Of many the newest are remembered, and none of before version 9.
+    /// Was this server removed? Of many the newest are remembered.
     pub fn was_removed(&self, id: ServerId) -> bool {
         self.removed_servers.contains(&id)
     }
@@ -305,7 +301,7 @@ impl State {
 
     /// How many events there have ever been: the number of the newest. They are numbered from 1 without gaps.
     pub fn events_made(&self) -> u64 {
-        self.events_made.max(self.events.len() as u64)
+        self.events_made
     }
     /// The events after a number, oldest first, with their numbers; and how many there were that are no longer kept.
     pub fn events_after(&self, number: u64) -> (u64, impl Iterator<Item = (u64, &Arc<Event>)>) {
@@ -333,28 +329,12 @@ impl State {
         moved(&before.volumes, &after.volumes)
     }
 
-    fn has_rollouts(&self) -> bool {
-        self.version >= ROLLOUTS
-    }
-
-    fn has_own_checks(&self) -> bool {
-        self.version >= OWN_CHECKS
-    }
-
-    /// Has the service one task on each node where it may be? Before that was known, it had as many as `replicas` says.
-    pub fn is_global(&self, service: &Service) -> bool {
-        self.version >= GLOBALS && service.spec.mode == ServiceMode::Global
-    }
-
     fn uid(&self) -> Uid {
         Uid { epoch: self.epoch, created: self.revision }
     }
 
     fn record(&mut self, subject: String, kind: &str, message: String) {
-        // Version 1 knows no count: those that are kept when it ends are the first.
-        if self.has_rollouts() || self.events_made > 0 {
-            self.events_made = self.events_made() + 1;
-        }
+        self.events_made += 1;
         if self.events.len() >= proto::limits::EVENTS_KEPT {
             self.events.pop_front();
         }

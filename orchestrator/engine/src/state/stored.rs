@@ -38,7 +38,6 @@ pub(super) struct StoredState {
     #[serde(default, skip_serializing_if = "is_zero")]
     events_made: u64,
     next_task: u64,
-    // Since version 3; earlier bytes have none of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     authority: Option<Arc<Authority>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -47,16 +46,12 @@ pub(super) struct StoredState {
     identities: OrdMap<Subject, Arc<Identity>>,
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     pardoned: OrdSet<NodeId>,
-    // Since version 5.
     #[serde(default, skip_serializing_if = "is_default")]
     audit: Audit,
-    // Since version 6.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     servers: OrdMap<ServerId, Arc<Server>>,
-    // Since version 9: those of them that were removed.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     removed_servers: Vector<ServerId>,
-    // Since version 7.
     #[serde(default, skip_serializing_if = "is_default")]
     sealing: Arc<Sealing>,
     // Since version 10.

@@ -2,26 +2,10 @@
 
 /// The newest version of State that this program understands.
 pub const STATE_VERSION: u32 = 10;
-/// The version of a State before its first command. The leader raises it: the log says from where on.
+/// The version of an empty State. Every log begins with `Bootstrap` and a raise to `FIRST_RELEASE` or later.
 pub(crate) const FIRST_VERSION: u32 = 1;
-/// The version that knows rollouts.
-pub(crate) const ROLLOUTS: u32 = 2;
-/// The version that knows global services.
-pub(crate) const GLOBALS: u32 = 4;
-/// The version whose tasks are judged by the check they were made with.
-pub(crate) const OWN_CHECKS: u32 = 5;
-/// The version that keeps an audit.
-pub const AUDITS: u32 = 5;
-/// The version that knows servers.
-pub const SERVERS: u32 = 6;
-/// The version that remembers servers that were removed.
-pub(crate) const REMOVED_SERVERS: u32 = 9;
-/// The version whose sealing key can be replaced.
-pub const KEY_ROTATION: u32 = 7;
-/// The version whose nodes are labelled by operators, too.
-pub const NODE_LABELS: u32 = 8;
-/// The version that knows how often tasks were restarted.
-pub const RESTARTS: u32 = 9;
+/// The oldest version that was released. Versions below it have no rules of their own.
+pub const FIRST_RELEASE: u32 = 9;
 /// The version that knows the volumes without a name of each slot.
 pub const SLOT_VOLUMES: u32 = 10;
 /// The version that knows of data on a host that two containers would write.

@@ -44,7 +44,7 @@ impl State {
         let mut volumes =
             self.volumes_of_slot(&service.key, slot).filter(|v| self.nodes.contains_key(&v.key.node)).peekable();
         volumes.peek()?;
-        if self.is_global(service) {
+        if service.is_global() {
             return None;
         }
         // What its image needs is known once there was a container of it; until then, all that the manifest leaves to it.

@@ -12,7 +12,7 @@ use proto::id::RequestId;
 use proto::revision::{Time, Wall};
 
 use super::sample;
-use crate::engine::{RESTARTS, SLOT_VOLUMES, Stamped, State, apply};
+use crate::engine::{SLOT_VOLUMES, Stamped, State, apply};
 use crate::raft::codec;
 use crate::raft::record::{self, Position, SnapshotRecord, VoteRecord};
 use crate::raft::type_config::{Batch, Encoded, Entry, Proposed, SnapshotMeta, StoredMembership, Vote};
@@ -51,7 +51,7 @@ fn command(name: &str, command: crate::engine::Command) -> Fixture {
 }
 
 fn proposed(name: &str, proposed: Proposed) -> Fixture {
-    let version = proposed.version();
+    let version = proposed.command.version();
     let encoded = Encoded(codec::encode_body(&proposed).unwrap().into());
     let batch = Batch { version, at: Time(1_000), wall: Wall(1_700_000_000_000), commands: vec![encoded] };
     Fixture {
@@ -93,7 +93,9 @@ fn vote() -> Fixture {
 }
 
 fn fixtures() -> Vec<Fixture> {
+    let raise = crate::engine::Command::RaiseVersion { to: 9 };
     let mut used = State::empty();
+    apply(&mut used, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command: raise.clone() });
     for (_, command) in sample::every_command() {
         apply(&mut used, &Stamped { at: Time(1_000), wall: Wall(2_000), request: Some(REQUEST), by: None, command });
     }
@@ -108,10 +110,10 @@ fn fixtures() -> Vec<Fixture> {
     }
     assert!(global.tasks().any(|t| t.slot.0 == 1), "the fixture has what it is for");
     let mut joined = State::empty();
-    for command in [sample::every_command().remove(0).1, crate::engine::Command::RaiseVersion { to: 3 }] {
+    for command in [sample::every_command().remove(0).1, crate::engine::Command::RaiseVersion { to: 9 }] {
         apply(&mut joined, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
     }
-    for (name, command) in sample::commands_of_version_3() {
+    for (name, command) in sample::commands_of_identities() {
         let outcome =
             apply(&mut joined, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
         assert!(!matches!(outcome, crate::engine::Outcome::Rejected(_)), "{name}: {outcome:?}");
@@ -124,8 +126,8 @@ fn fixtures() -> Vec<Fixture> {
     let told: Vec<_> = audited.audit().after(0).map(|r| (r.call.as_str(), r.outcome.as_str())).collect();
     assert_eq!(told, [("ApplyProject", "done"), ("FetchBlob", "given"), ("ScaleService", "refused")]);
     let mut several = State::empty();
-    let mut said = vec![sample::every_command().remove(0).1];
-    said.extend(sample::commands_of_version_6().into_iter().map(|(_, command)| command));
+    let mut said = vec![sample::every_command().remove(0).1, raise.clone()];
+    said.extend(sample::commands_of_servers().into_iter().map(|(_, command)| command));
     let remove = said.pop().expect("the last one removes a server");
     for command in said {
         let outcome =
@@ -134,7 +136,6 @@ fn fixtures() -> Vec<Fixture> {
     }
     assert_eq!(several.servers().count(), 1, "the fixture has what it is for");
     let mut removed = several.clone();
-    let raise = crate::engine::Command::RaiseVersion { to: 9 };
     for command in [raise.clone(), remove] {
         apply(&mut removed, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
     }
@@ -142,7 +143,7 @@ fn fixtures() -> Vec<Fixture> {
     // One that is half done, and one that is over.
     let mut rotating = State::empty();
     let mut said = sample::history_before_a_rotation();
-    said.extend(sample::commands_of_version_7().into_iter().map(|(_, command)| command));
+    said.extend(sample::commands_of_key_rotation().into_iter().map(|(_, command)| command));
     let (end, half) = (said.split_off(said.len() - 2), said);
     let say = |state: &mut State, command| {
         let outcome = apply(state, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
@@ -156,12 +157,11 @@ fn fixtures() -> Vec<Fixture> {
         "both are what they are for"
     );
     let mut labelled = State::empty();
-    let said = sample::commands_of_version_8().into_iter().map(|(_, command)| command);
+    let said = sample::commands_of_labels().into_iter().map(|(_, command)| command);
     sample::history_before_labels().into_iter().chain(said).for_each(|command| say(&mut labelled, command));
     assert!(labelled.nodes().all(|n| n.label("disk") == Some("ssd")), "the fixture has what it is for");
     let mut restarted = global.clone();
-    let said = [crate::engine::Command::RaiseVersion { to: RESTARTS }, sample::restarted().1];
-    said.into_iter().for_each(|command| say(&mut restarted, command));
+    say(&mut restarted, sample::restarted().1);
     assert!(restarted.tasks().any(|t| t.status.restarts == Some(2)), "the fixture has what it is for");
     let mut keeping = restarted.clone();
     let [(_, told), _] = sample::with_slot_volumes();
@@ -186,30 +186,30 @@ fn fixtures() -> Vec<Fixture> {
         entry("membership", EntryPayload::Membership(members())),
         entry("batch", EntryPayload::Normal(batch)),
         snapshot("empty", State::empty()),
-        snapshot("used", used),
-        snapshot("updating-2", updating),
-        snapshot("joined-3", joined),
-        snapshot("global-4", global),
-        snapshot("audited-5", audited),
-        snapshot("several-6", several),
+        snapshot("used-9", used),
+        snapshot("updating-9", updating),
+        snapshot("joined-9", joined),
+        snapshot("global-9", global),
+        snapshot("audited-9", audited),
+        snapshot("several-9", several),
         snapshot("removed-9", removed),
         command("raise-version-9", raise),
         command("raise-version-10", crate::engine::Command::RaiseVersion { to: 10 }),
-        snapshot("rotating-7", rotating),
-        snapshot("rotated-7", rotated),
-        snapshot("labelled-8", labelled),
+        snapshot("rotating-9", rotating),
+        snapshot("rotated-9", rotated),
+        snapshot("labelled-9", labelled),
         snapshot("restarted-9", restarted),
         snapshot("slot-volumes-10", keeping),
         snapshot("without-node-10", without_node),
     ];
     let commands = sample::every_command()
         .into_iter()
-        .chain(sample::commands_of_version_2())
-        .chain(sample::commands_of_version_3())
-        .chain(sample::commands_of_version_4());
+        .chain(sample::commands_of_rollouts())
+        .chain(sample::commands_of_identities())
+        .chain(sample::commands_of_global_services());
     all.extend(commands.map(|(name, c)| command(name, c)));
-    let newer = sample::commands_of_version_5().into_iter().chain(sample::commands_of_version_6());
-    for (name, c) in newer.chain(sample::commands_of_version_7()).chain(sample::commands_of_version_8()) {
+    let newer = sample::commands_of_the_audit().into_iter().chain(sample::commands_of_servers());
+    for (name, c) in newer.chain(sample::commands_of_key_rotation()).chain(sample::commands_of_labels()) {
         all.push(command(name, c));
     }
     for (name, c) in [sample::restarted(), sample::keys_of_version_10()].into_iter().chain(sample::with_slot_volumes())
@@ -252,35 +252,6 @@ fn what_was_written_is_still_read() {
     assert_eq!(found, known, "every file is checked");
 }
 
-#[test]
-fn a_later_version_dates_nothing_anew() {
-    let mut state = State::empty();
-    for command in sample::history_with_a_rollout() {
-        apply(&mut state, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
-    }
-    let tasks = |state: &State| state.tasks().cloned().collect::<Vec<_>>();
-    let before = tasks(&state);
-    let command = crate::engine::Command::RaiseVersion { to: 3 };
-    apply(&mut state, &Stamped { at: Time(9_000), wall: Wall(9_000), request: None, by: None, command });
-    assert_eq!((state.version(), tasks(&state)), (3, before));
-}
-
-/// A server of version 8 refuses a field that it does not know.
-#[test]
-fn restarts_are_told_from_version_9_on() {
-    let crate::engine::Command::ReportStatuses { node, reports } = sample::restarted().1 else {
-        panic!("it has others")
-    };
-    let for_version = |version| crate::engine::Command::report_statuses(node, reports.clone(), version);
-    let is_told = |command: &crate::engine::Command| {
-        let bytes = codec::encode_body(command).unwrap();
-        bytes.windows(8).any(|w| w == b"restarts")
-    };
-    let (before, since) = (for_version(RESTARTS - 1), for_version(RESTARTS));
-    assert_eq!((before.version(), is_told(&before)), (1, false));
-    assert_eq!((since.version(), is_told(&since)), (RESTARTS, true));
-}
-
 /// A server of version 9 refuses a field that it does not know.
 #[test]
 fn volumes_without_a_name_are_told_from_version_10_on() {
@@ -291,33 +262,6 @@ fn volumes_without_a_name_are_told_from_version_10_on() {
         let bytes = codec::encode_body(command).unwrap();
         (command.version(), bytes.windows(7).any(|w| w == b"volumes"))
     };
-    assert_eq!(
-        [SLOT_VOLUMES - 1, SLOT_VOLUMES].map(|v| of(&for_version(v))),
-        [(RESTARTS, false), (SLOT_VOLUMES, true)]
-    );
+    assert_eq!([SLOT_VOLUMES - 1, SLOT_VOLUMES].map(|v| of(&for_version(v))), [(1, false), (SLOT_VOLUMES, true)]);
     assert_eq!(plan.version(), SLOT_VOLUMES);
-}
-
-/// A server of version 1 refuses a field that it does not know.
-#[test]
-fn events_are_counted_from_version_2_on() {
-    let mut state = State::empty();
-    let mut say = |command| {
-        apply(&mut state, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
-        let bytes = codec::encode_body(&state).unwrap();
-        let is_counted = bytes.windows(11).any(|w| w == b"events_made");
-        (state.events_made(), is_counted)
-    };
-    for (name, command) in sample::every_command() {
-        if matches!(name, "bootstrap" | "register-node") {
-            let (_, is_counted) = say(command);
-            assert!(!is_counted, "{name}");
-        }
-    }
-    let (before, _) = say(crate::engine::Command::RaiseVersion { to: 2 });
-    let (_, put) = sample::every_command().swap_remove(3);
-    let crate::engine::Command::PutProject { spec, .. } = put else { panic!("the samples have another order") };
-    let put = crate::engine::Command::PutProject { spec, expected_release: None, prune: false };
-    let (after, is_counted) = say(put);
-    assert!(before > 0 && after > before && is_counted, "{before}, then {after}");
 }

@@ -65,19 +65,18 @@ pub(super) fn every_command() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// What State version 2 brought, under the names of its fixtures.
-pub(super) fn commands_of_version_2() -> Vec<(&'static str, Command)> {
+/// Commands about rollouts, under the names of its fixtures.
+pub(super) fn commands_of_rollouts() -> Vec<(&'static str, Command)> {
     let changed = Command::PutProject { spec: Box::new(changed_project()), expected_release: None, prune: false };
     vec![
-        ("raise-version", Command::RaiseVersion { to: 2 }),
         ("put-project-2", changed),
         ("steer-rollout", Command::SteerRollout { service: key(), how: Steer::Undo { to: Some(3) } }),
-        ("apply-plan-2", Command::ApplyPlan { plan: plan_of_version_2() }),
+        ("apply-plan-2", Command::ApplyPlan { plan: plan_of_rollouts() }),
     ]
 }
 
-/// What State version 3 brought, under the names of its fixtures; applied in this order, each changes something.
-pub(super) fn commands_of_version_3() -> Vec<(&'static str, Command)> {
+/// Commands about tokens and identities, under the names of its fixtures; applied in this order, each changes something.
+pub(super) fn commands_of_identities() -> Vec<(&'static str, Command)> {
     let token = |id, grant| Token {
         id,
         hash: format!("{id:064x}"),
@@ -103,8 +102,8 @@ pub(super) fn commands_of_version_3() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// What State version 4 brought, under the names of its fixtures.
-pub(super) fn commands_of_version_4() -> Vec<(&'static str, Command)> {
+/// Commands about global services, under the names of its fixtures.
+pub(super) fn commands_of_global_services() -> Vec<(&'static str, Command)> {
     let put = Command::PutProject { spec: Box::new(global_project()), expected_release: None, prune: false };
     let changes = [
         (Change::StopTask { task: TaskId(4), drain_ms: 0 }, Reason::Misplaced { because: "no label".to_owned() }),
@@ -112,11 +111,7 @@ pub(super) fn commands_of_version_4() -> Vec<(&'static str, Command)> {
     ];
     let changes = changes.into_iter().map(|(change, reason)| Planned { change, requires: Vec::new(), reason });
     let plan = Plan { base: Revision(9), changes: changes.collect(), unplaced: Vec::new() };
-    vec![
-        ("raise-version-4", Command::RaiseVersion { to: 4 }),
-        ("put-project-4", put),
-        ("apply-plan-4", Command::ApplyPlan { plan }),
-    ]
+    vec![("put-project-4", put), ("apply-plan-4", Command::ApplyPlan { plan })]
 }
 
 /// What State version 10 brought to specs, under the name of its fixture.
@@ -137,17 +132,16 @@ pub(super) fn keys_of_version_10() -> (&'static str, Command) {
     ("put-project-keys-10", Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false })
 }
 
-/// What State version 5 brought, under the names of its fixtures.
-pub(super) fn commands_of_version_5() -> Vec<(&'static str, Command)> {
+/// Commands about the audit, under the names of its fixtures.
+pub(super) fn commands_of_the_audit() -> Vec<(&'static str, Command)> {
     vec![
-        ("raise-version-5", Command::RaiseVersion { to: 5 }),
         ("note-access-5", Command::NoteAccess { note: note(false) }),
         ("note-refusal-5", Command::NoteAccess { note: note(true) }),
     ]
 }
 
-/// What State version 6 brought, under the names of its fixtures; applied in this order, each changes something.
-pub(super) fn commands_of_version_6() -> Vec<(&'static str, Command)> {
+/// Commands about servers, under the names of its fixtures; applied in this order, each changes something.
+pub(super) fn commands_of_servers() -> Vec<(&'static str, Command)> {
     let token = Token {
         id: 8,
         hash: format!("{:064x}", 8),
@@ -168,7 +162,6 @@ pub(super) fn commands_of_version_6() -> Vec<(&'static str, Command)> {
         sealing_keys: Vec::new(),
     };
     vec![
-        ("raise-version-6", Command::RaiseVersion { to: 6 }),
         ("put-token-server-6", Command::PutToken { token }),
         ("enrol-server-6", Command::Enrol { token: 8, hash: format!("{:064x}", 8), who, key: vec![7; 32] }),
         ("put-server-6", Command::PutServer { info }),
@@ -177,8 +170,8 @@ pub(super) fn commands_of_version_6() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// What State version 7 brought, under the names of its fixtures; applied in this order, each changes something.
-pub(super) fn commands_of_version_7() -> Vec<(&'static str, Command)> {
+/// Commands about key rotation, under the names of its fixtures; applied in this order, each changes something.
+pub(super) fn commands_of_key_rotation() -> Vec<(&'static str, Command)> {
     let info = ServerInfo {
         id: ServerId(0x5e),
         hostname: "host1".to_owned(),
@@ -192,7 +185,6 @@ pub(super) fn commands_of_version_7() -> Vec<(&'static str, Command)> {
     let content = || Content::Sealed { key_id: NEW_KEY.to_owned(), nonce: vec![8; 24], bytes: vec![3, 2, 1] };
     let reseal = |part| Command::Reseal { part, from: from.clone(), content: content() };
     vec![
-        ("raise-version-7", Command::RaiseVersion { to: 7 }),
         ("begin-key-rotation-7", Command::BeginKeyRotation { to: to.clone() }),
         ("put-server-7", Command::PutServer { info }),
         ("use-new-key-7", Command::UseNewKey { to: to.clone(), digest_key: content() }),
@@ -202,15 +194,12 @@ pub(super) fn commands_of_version_7() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// What State version 8 brought, under the names of its fixtures; applied in this order, each changes something.
-pub(super) fn commands_of_version_8() -> Vec<(&'static str, Command)> {
+/// Commands about node labels, under the names of its fixtures; applied in this order, each changes something.
+pub(super) fn commands_of_labels() -> Vec<(&'static str, Command)> {
     let pair = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let set = [("disk", "ssd"), ("example.com/zone", "b")].map(pair).into();
     let (node, remove, expected) = (NodeId(1), BTreeSet::from(["rack".to_owned()]), Some(Revision(0)));
-    vec![
-        ("raise-version-8", Command::RaiseVersion { to: 8 }),
-        ("label-node-8", Command::LabelNode { node, set, remove, expected }),
-    ]
+    vec![("label-node-8", Command::LabelNode { node, set, remove, expected })]
 }
 
 /// A service with a name, a port and an environment that only version 10 knows.
@@ -259,11 +248,11 @@ pub(super) fn images() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// A node of version 7.
+/// A cluster with one node.
 pub(super) fn history_before_labels() -> Vec<Command> {
     vec![
         Command::Bootstrap { cluster: ClusterId(7), ranges: ranges() },
-        Command::RaiseVersion { to: 7 },
+        Command::RaiseVersion { to: 9 },
         Command::RegisterNode { info: node() },
     ]
 }
@@ -276,7 +265,7 @@ const NEW_KEY: &str = "fedcba9876543210";
 pub(super) fn history_before_a_rotation() -> Vec<Command> {
     vec![
         Command::Bootstrap { cluster: ClusterId(7), ranges: ranges() },
-        Command::RaiseVersion { to: 6 },
+        Command::RaiseVersion { to: 9 },
         Command::FoundAuthority { authority: Authority { certificate: vec![1, 2, 3], key: sealed() } },
         Command::PutBlob { digest: digest(8), kind: BlobKind::Secret, content: sealed() },
     ]
@@ -286,7 +275,7 @@ pub(super) fn history_before_a_rotation() -> Vec<Command> {
 pub(super) fn history_with_an_audit() -> Vec<Command> {
     vec![
         Command::Bootstrap { cluster: ClusterId(7), ranges: ranges() },
-        Command::RaiseVersion { to: 5 },
+        Command::RaiseVersion { to: 9 },
         Command::RegisterNode { info: node() },
         Command::PutProject { spec: Box::new(project()), expected_release: None, prune: false },
         Command::NoteAccess { note: note(false) },
@@ -312,7 +301,7 @@ fn note(refused: bool) -> AuditNote {
     }
 }
 
-/// What a node says of a task that was restarted, known since version 9: under the name of its fixture.
+/// What a node says of a task that was restarted, under the name of its fixture.
 pub(super) fn restarted() -> (&'static str, Command) {
     let status = TaskStatus { incarnation: 7, sequence: 10, restarts: Some(2), ..status() };
     ("report-statuses-9", Command::ReportStatuses { node: NodeId(1), reports: vec![(TaskId(1), status)] })
@@ -338,7 +327,7 @@ pub(super) fn history_with_a_global_service() -> Vec<Command> {
     let planned = Planned { change, requires: Vec::new(), reason: Reason::SlotEmpty };
     vec![
         Command::Bootstrap { cluster: ClusterId(7), ranges: ranges() },
-        Command::RaiseVersion { to: 4 },
+        Command::RaiseVersion { to: 9 },
         Command::RegisterNode { info: node() },
         Command::PutProject { spec: Box::new(global_project()), expected_release: None, prune: false },
         Command::ApplyPlan { plan: Plan { base: Revision(1), changes: vec![planned], unplaced: Vec::new() } },
@@ -368,7 +357,7 @@ pub(super) fn history_with_a_rollout() -> Vec<Command> {
         TaskStatus { exit_code: Some(1), last_log: vec!["panicked".to_owned()], phase: Phase::Exited, ..status() };
     vec![
         Command::Bootstrap { cluster: ClusterId(7), ranges: ranges() },
-        Command::RaiseVersion { to: 2 },
+        Command::RaiseVersion { to: 9 },
         Command::RegisterNode { info: node() },
         put(project()),
         plan(vec![create()]),
@@ -395,8 +384,8 @@ fn changed_project() -> ProjectSpec {
     spec
 }
 
-/// One of each change that came with version 2.
-fn plan_of_version_2() -> Plan {
+/// One of each change of a rollout.
+fn plan_of_rollouts() -> Plan {
     let service = key();
     let slot = Slot(2);
     let changes = vec![

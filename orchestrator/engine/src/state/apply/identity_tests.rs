@@ -14,7 +14,7 @@ use crate::{Command, State, apply};
 const NODE: NodeId = NodeId(7);
 
 fn world() -> World {
-    World::of_version(3, None)
+    World::of_version(crate::FIRST_RELEASE, None)
 }
 
 impl World {
@@ -107,11 +107,11 @@ fn a_replay_says_the_same() {
 }
 
 #[test]
-fn an_earlier_state_takes_none_of_it() {
-    let mut state = State::empty();
-    apply(&mut state, &stamped(0, Command::RaiseVersion { to: 2 }));
-    let outcome = apply(&mut state, &stamped(0, Command::RevokeToken { id: 1 }));
-    assert_eq!(outcome, Outcome::Rejected(Rejection::TooNew { needed: 3, present: 2 }));
+fn no_authority_is_founded_before_the_first_raise() {
+    let key = crate::model::Content::Plain { bytes: Vec::new() };
+    let authority = crate::model::Authority { certificate: Vec::new(), key };
+    let outcome = apply(&mut State::empty(), &stamped(0, Command::FoundAuthority { authority }));
+    assert_eq!(outcome, Outcome::Rejected(Rejection::TooNew { needed: 9, present: 1 }));
 }
 
 #[test]

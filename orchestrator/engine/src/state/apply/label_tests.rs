@@ -7,18 +7,18 @@ use proto::revision::Revision;
 use proto::spec::Constraint;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::world::{World, stamped};
+use super::world::World;
 use crate::model::{Asker, AuditRecord, Node};
 use crate::outcome::{Outcome, Rejection};
 use crate::placement::constraint::holds;
-use crate::{Command, NODE_LABELS, Stamped, State, apply};
+use crate::{Command, FIRST_RELEASE, Stamped, apply};
 
 const NODE: NodeId = NodeId(7);
 
 /// A cluster with a node whose agent says `zone=a`.
 fn world() -> World {
     let by = Asker { who: "operator/ada".to_owned(), from: "192.0.2.7:1".to_owned() };
-    let mut world = World::of_version(NODE_LABELS, Some(by));
+    let mut world = World::of_version(FIRST_RELEASE, Some(by));
     world.done(Command::RegisterNode { info: info("a") });
     world
 }
@@ -188,7 +188,7 @@ fn the_audit_has_the_keys_and_no_value() {
 }
 
 #[test]
-fn a_replay_says_the_same_and_an_earlier_state_takes_none_of_it() {
+fn a_replay_says_the_same() {
     let mut world = world();
     for n in 0..5 {
         world.done(label(&[("n", &n.to_string())], &["zone"]));
@@ -199,8 +199,4 @@ fn a_replay_says_the_same_and_an_earlier_state_takes_none_of_it() {
     assert_eq!(apply(&mut world.0, &once), first, "sent again, it happens once");
     world.1.extend([once.clone(), once]);
     assert_eq!(world.replayed(), world.0);
-    let mut earlier = State::empty();
-    apply(&mut earlier, &stamped(0, Command::RaiseVersion { to: 7 }));
-    let outcome = apply(&mut earlier, &stamped(0, label(&[("disk", "ssd")], &[])));
-    assert_eq!(outcome, Outcome::Rejected(Rejection::TooNew { needed: 8, present: 7 }));
 }

@@ -24,12 +24,11 @@ mod sealing;
 mod sealing_tests;
 mod server;
 mod status;
-mod version;
 #[cfg(test)]
 mod world;
 
 use super::clients::RequestLookup;
-use super::{AUDITS, PRESENT_WALL, STATE_VERSION, State, done};
+use super::{PRESENT_WALL, STATE_VERSION, State, done};
 use crate::command::{Command, Stamped};
 use crate::model::{Blob, Content};
 use crate::outcome::{Outcome, Rejection};
@@ -51,7 +50,7 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
     state.revision.0 += 1;
     let outcome = dispatch(state, &stamped.command);
-    if let Some(by) = stamped.by.as_ref().filter(|_| state.version >= AUDITS) {
+    if let Some(by) = &stamped.by {
         audit::record(state, by, &stamped.command, &outcome);
     }
     if let Some(request) = stamped.request {
@@ -67,7 +66,7 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
 
 fn dispatch(state: &mut State, command: &Command) -> Outcome {
     if let Command::RaiseVersion { to } = command {
-        return version::raise(state, *to);
+        return raise_version(state, *to);
     }
     // What a command needs is looked for in all of it: not where everything is allowed.
     if state.version < STATE_VERSION && command.version() > state.version {
@@ -125,4 +124,14 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::LabelNode { node, set, remove, expected } => node::label(state, *node, set, remove, *expected),
         Command::RemoveNode { node } => node::remove(state, *node),
     }
+}
+
+/// Never lowers it.
+fn raise_version(state: &mut State, to: u32) -> Outcome {
+    if to > STATE_VERSION {
+        return Outcome::Rejected(Rejection::TooNew { needed: to, present: STATE_VERSION });
+    }
+    let changed = to > state.version;
+    state.version = state.version.max(to);
+    done(state, changed)
 }

@@ -2,7 +2,6 @@
 
 use proto::assignment::{Desired, Verdict};
 use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
-use proto::revision::Time;
 use proto::task_state::TaskStatus;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -85,7 +84,7 @@ fn create_task(
     if service.removing {
         return Err("its service is being removed");
     }
-    if state.is_global(&service) && slot_of(&host) != slot {
+    if service.is_global() && slot_of(&host) != slot {
         return Err("the slot is another node's");
     }
     if state.data_home(&service, slot).is_some_and(|home| home != node) {
@@ -143,11 +142,11 @@ fn new_task(state: &State, id: TaskId, service: &Service, slot: Slot, node: Node
         was_ready: false,
         modified: state.revision,
         ready_since: None,
-        phase_since: if state.has_rollouts() { state.clock } else { Time::default() },
+        phase_since: state.clock,
         setback: None,
         drain_ms: 0,
         succeeds: None,
-        health: state.has_own_checks().then(|| service.spec.health.clone()),
+        health: service.spec.health.clone(),
     }
 }
 

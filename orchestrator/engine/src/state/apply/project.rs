@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{State, done, image, rollout_start};
 use crate::admission;
-use crate::model::service::{container_hash, replacement_hash, volumes_used, whole_hash};
+use crate::model::service::{replacement_hash, volumes_used, whole_hash};
 use crate::model::{Deletion, Origin, Project, Release, Service, StopFirst, Volume};
 use crate::outcome::{FieldProblem, Outcome, Rejection, ServiceChange};
 use crate::state::RESERVATIONS;
@@ -54,7 +54,7 @@ pub(super) fn put_whole(state: &mut State, present: Option<&Project>, made: Made
 
 /// Which of the replaced services cannot serve without a gap, and why.
 fn stopping_first(state: &State, spec: &ProjectSpec, changes: &[(ServiceName, ServiceChange)]) -> Vec<String> {
-    let replaced = changes.iter().filter(|(_, change)| *change == ServiceChange::Replaced && state.has_rollouts());
+    let replaced = changes.iter().filter(|(_, change)| *change == ServiceChange::Replaced);
     let told = replaced.filter_map(|(name, _)| {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
         // What has ended is in nobody's way.
@@ -238,9 +238,6 @@ fn spec_hash(
     wanted: &ServiceSpec,
     volumes: &BTreeMap<String, VolumeSpec>,
 ) -> String {
-    if !state.has_own_checks() {
-        return container_hash(wanted, volumes);
-    }
     let hash_of = if state.version >= RESERVATIONS { whole_hash } else { replacement_hash };
     let hash = hash_of(wanted, volumes);
     match present.filter(|p| hash_of(&p.spec, &p.volumes) == hash) {
@@ -333,13 +330,8 @@ pub(super) fn delete_service(state: &mut State, key: &ServiceKey) -> Outcome {
     mark_removing(state, &service);
     let mut spec = (**project.spec()).clone();
     spec.services.remove(&key.service);
-    put_release(state, Some(&project), spec, origin(state, Origin::ServiceDeleted { service: key.service.clone() }));
+    put_release(state, Some(&project), spec, Origin::ServiceDeleted { service: key.service.clone() });
     done(state, true)
-}
-
-/// Releases had no origin before rollouts were known.
-fn origin(state: &State, origin: Origin) -> Origin {
-    if state.has_rollouts() { origin } else { Origin::Applied }
 }
 
 /// Sets the number of replicas, as a release of its own.
@@ -354,7 +346,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
             hint: "ask for fewer".to_owned(),
         }]));
     }
-    if state.is_global(&service) {
+    if service.is_global() {
         return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
             field: format!("services.{}.deploy.mode", key.service),
             message: format!("`{}` is global: it has one task on each node where it may be", key.service),
@@ -375,7 +367,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     }
     put_services(state, &spec, next_release(Some(&project)));
     rescale(state, key, &service, replicas);
-    let origin = origin(state, Origin::Scaled { service: key.service.clone(), replicas });
+    let origin = Origin::Scaled { service: key.service.clone(), replicas };
     put_release(state, Some(&project), spec, origin);
     done(state, true)
 }

@@ -53,7 +53,7 @@ fn log_of(task: &Task) -> Vec<String> {
 
 /// The last lines of a task's log come after its end: they are added to what was noted of it.
 pub(super) fn log_came(state: &mut State, task: &Task, status: &TaskStatus) {
-    if status.last_log.is_empty() || !state.has_rollouts() {
+    if status.last_log.is_empty() {
         return;
     }
     let Some(project) = state.services.get(&task.service).map(|s| s.key.project.clone()) else { return };

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::State;
 use crate::model::{Earlier, Rollout, RolloutState, Service};
 
-/// The rollout of a change that an apply makes; `None`: no task of an earlier spec is there, or this State knows no
-/// rollouts. `replaces`: containers are replaced.
+/// The rollout of a change that an apply makes; `None`: no task of an earlier spec is there.
+/// `replaces`: containers are replaced.
 pub(super) fn begun(
     state: &State,
     present: &Service,
@@ -16,9 +16,6 @@ pub(super) fn begun(
     replaces: bool,
     release: u64,
 ) -> Option<Rollout> {
-    if !state.has_rollouts() {
-        return None;
-    }
     let unfinished = present.rollout.as_ref().filter(|r| !r.is_done() && !present.removing);
     if let Some(rollout) = unfinished.filter(|_| !replaces) {
         return Some(Rollout { release, ..rollout.clone() });
@@ -50,18 +47,6 @@ pub(super) fn fresh(state: &State, from: Option<Arc<Earlier>>, to: u64, release:
         failed: BTreeMap::new(),
         unplaced: BTreeMap::new(),
         ended_at: (!runs).then_some(state.wall),
-    }
-}
-
-/// Updates that a version without rollouts had begun go on as rollouts; what they began from was not kept.
-pub(super) fn take_over(state: &mut State) {
-    let begun: Vec<Arc<Service>> =
-        state.services.values().filter(|s| !s.removing && has_outdated(state, s, &s.spec_hash)).cloned().collect();
-    for service in begun {
-        let release = state.projects.get(&service.key.project).map_or(0, |p| p.release);
-        let rollout = Some(fresh(state, None, service.generation, release, true));
-        let service = Service { rollout, modified: state.revision, ..(*service).clone() };
-        state.services.insert(service.key.clone(), Arc::new(service));
     }
 }
 

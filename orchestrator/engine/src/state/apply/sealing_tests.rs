@@ -6,7 +6,7 @@ use proto::spec::BlobKind;
 use super::world::{World, stamped};
 use crate::model::{Authority, Content, RotationPhase, SealedPart, ServerInfo};
 use crate::outcome::{Outcome, Rejection};
-use crate::{Command, KEY_ROTATION, State, apply};
+use crate::{Command, FIRST_RELEASE, State, apply};
 
 fn sealed(key: &str) -> Content {
     Content::Sealed { key_id: key.to_owned(), nonce: vec![0; 24], bytes: vec![1] }
@@ -18,7 +18,7 @@ fn digest(n: u8) -> BlobDigest {
 
 /// A cluster whose authority is sealed with key `a`.
 fn world() -> World {
-    let mut world = World::of_version(KEY_ROTATION, None);
+    let mut world = World::of_version(FIRST_RELEASE, None);
     let authority = Authority { certificate: vec![1], key: sealed("a") };
     world.done(Command::FoundAuthority { authority });
     world
@@ -31,7 +31,7 @@ impl World {
             hostname: format!("s{id}"),
             peers: String::new(),
             operators: String::new(),
-            understands: KEY_ROTATION,
+            understands: FIRST_RELEASE,
             program: String::new(),
             sealing_keys: keys.iter().map(|key| (*key).to_owned()).collect(),
         };
@@ -156,7 +156,7 @@ fn a_server_that_is_removed_makes_the_key_it_may_know_worthless() {
 }
 
 #[test]
-fn a_replay_says_the_same_and_an_earlier_state_takes_none_of_it() {
+fn a_replay_says_the_same() {
     let mut world = world();
     assert_eq!(world.refused(begin("")), Rejection::NoKeyRotation(String::new()));
     world.server(1, &["a", "b"]);
@@ -165,10 +165,5 @@ fn a_replay_says_the_same_and_an_earlier_state_takes_none_of_it() {
         assert!(world.done(command));
     }
     assert_eq!(world.replayed(), world.0);
-    let mut earlier = State::empty();
-    apply(&mut earlier, &stamped(0, Command::RaiseVersion { to: 6 }));
-    let outcome = apply(&mut earlier, &stamped(0, begin("b")));
-    assert_eq!(outcome, Outcome::Rejected(Rejection::TooNew { needed: 7, present: 6 }));
-    apply(&mut earlier, &stamped(0, Command::RaiseVersion { to: 7 }));
-    assert_eq!(apply(&mut earlier, &stamped(0, begin("b"))), Outcome::Rejected(Rejection::NotFounded));
+    assert_eq!(apply(&mut State::empty(), &stamped(0, begin("b"))), Outcome::Rejected(Rejection::NotFounded));
 }

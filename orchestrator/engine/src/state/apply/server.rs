@@ -10,7 +10,6 @@ use std::sync::Arc;
 use super::{State, done, sealing};
 use crate::model::{Server, ServerInfo};
 use crate::outcome::{Outcome, Rejection};
-use crate::state::REMOVED_SERVERS;
 
 /// Keeps what a server says of itself. One that nobody let in, or that was removed, is not a server.
 pub(super) fn put(state: &mut State, info: &ServerInfo) -> Outcome {
@@ -55,7 +54,7 @@ pub(super) fn remove(state: &mut State, id: ServerId) -> Outcome {
 
 /// A server that was away must not take one that was removed for one that came.
 fn remember(state: &mut State, removed: ServerId) {
-    if state.version < REMOVED_SERVERS || state.was_removed(removed) {
+    if state.was_removed(removed) {
         return;
     }
     if state.removed_servers.len() >= REMOVED_SERVERS_KEPT {
@@ -71,7 +70,7 @@ mod tests {
     use crate::Command;
     use crate::command::Enrolling;
     use crate::model::{Grant, Token};
-    use crate::state::SERVERS;
+    use crate::state::FIRST_RELEASE;
     use proto::revision::Wall;
 
     const TOKEN: u64 = 1;
@@ -82,8 +81,8 @@ mod tests {
     }
 
     /// A cluster that lets so many servers in.
-    fn world(version: u32, uses: u32) -> World {
-        let mut world = World::of_version(version, None);
+    fn world(uses: u32) -> World {
+        let mut world = World::of_version(FIRST_RELEASE, None);
         let (hash, expires) = ("h".to_owned(), Wall(u64::MAX));
         let token = Token { id: TOKEN, hash, grant: Grant::Server, uses, used: 0, made: Wall(0), expires };
         world.done(Command::PutToken { token });
@@ -92,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_server_that_was_removed_is_told_from_one_that_never_came() {
-        let mut world = world(REMOVED_SERVERS, 9);
+        let mut world = world(9);
         for id in [1, 2] {
             assert!(matches!(world.say(enrol(id)), Outcome::Enrolled { .. }));
         }
@@ -104,17 +103,9 @@ mod tests {
     }
 
     #[test]
-    fn servers_of_before_are_not_given_what_they_do_not_know() {
-        let mut world = world(SERVERS, 9);
-        world.say(enrol(1));
-        world.done(Command::RemoveServer { id: ServerId(1) });
-        assert!(!world.0.was_removed(ServerId(1)));
-    }
-
-    #[test]
     fn the_newest_that_were_removed_are_remembered() {
         let many = REMOVED_SERVERS_KEPT as u64 + 1;
-        let mut world = world(REMOVED_SERVERS, u32::MAX);
+        let mut world = world(u32::MAX);
         for id in 1..=many {
             world.say(enrol(id));
             world.done(Command::RemoveServer { id: ServerId(id) });

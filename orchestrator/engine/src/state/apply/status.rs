@@ -39,9 +39,7 @@ pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskSt
         let mut task = (*known).clone();
         task.was_ready |= status.is_ready();
         task.status = status;
-        if state.has_rollouts() {
-            date(state, &mut task, &known.status);
-        }
+        date(state, &mut task, &known.status);
         task.modified = state.revision;
         state.tasks.insert(*id, Arc::new(task));
     }
