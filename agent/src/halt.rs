@@ -14,7 +14,7 @@ use crate::hooks;
 use crate::images::garbage_collection::{self, OwnImages};
 use crate::ledger::Ledger;
 use crate::runtime::docker::DockerRuntime;
-use crate::runtime::{ContainerRuntime, Identity, RuntimeError, SeenContainer, SeenState};
+use crate::runtime::{Container, ContainerRuntime, ContainerState, Exit, Identity, RuntimeError};
 
 /// Exit code of a process that SIGKILL ended.
 const KILLED: i32 = 137;
@@ -39,11 +39,11 @@ pub(crate) async fn stop_all(
     remove: bool,
 ) -> Result<(), RuntimeError> {
     let mut waiting = runtime.list(&marks(set)).await?;
-    let mut stopping: Vec<SeenContainer> = Vec::new();
+    let mut stopping: Vec<Container> = Vec::new();
     let mut stops = JoinSet::new();
     let mut result = Ok(());
     loop {
-        let left: Vec<SeenContainer> = waiting.iter().chain(&stopping).cloned().collect();
+        let left: Vec<Container> = waiting.iter().chain(&stopping).cloned().collect();
         let (free, held): (Vec<_>, Vec<_>) =
             waiting.into_iter().partition(|c| !left.iter().any(|other| depends_on(set, other, c)));
         waiting = held;
@@ -70,18 +70,18 @@ pub(crate) async fn stop_all(
 }
 
 /// Whether the service of `container` depends on the service of `other`.
-fn depends_on(set: &AssignmentSet, container: &SeenContainer, other: &SeenContainer) -> bool {
+fn depends_on(set: &AssignmentSet, container: &Container, other: &Container) -> bool {
     let needs = |a: &Assignment| a.depends_on.contains(&other.service.service);
     container.service.project == other.service.project && set.tasks.get(&container.task).is_some_and(needs)
 }
 
-fn spec_of(set: &AssignmentSet, container: &SeenContainer) -> Option<Arc<ContainerSpec>> {
+fn spec_of(set: &AssignmentSet, container: &Container) -> Option<Arc<ContainerSpec>> {
     set.tasks.get(&container.task).map(|assignment| Arc::clone(&assignment.container))
 }
 
 async fn stop(
     runtime: Arc<dyn ContainerRuntime>,
-    container: SeenContainer,
+    container: Container,
     spec: Option<Arc<ContainerSpec>>,
     remove: bool,
 ) -> (String, Result<(), RuntimeError>) {
@@ -89,10 +89,10 @@ async fn stop(
     let grace_ms = spec.as_ref().map_or(STOP_GRACE_DEFAULT_MS, |c| c.stop_grace_ms);
     let before = spec.map(|c| c.hooks.pre_stop.clone()).unwrap_or_default();
     let steps = async {
-        if !matches!(container.state, SeenState::Created | SeenState::Exited { .. }) {
+        if !matches!(container.state, ContainerState::Created | ContainerState::Exited(_)) {
             let left_ms = hooks::pre_stop(&*runtime, &id, &before, grace_ms).await;
             runtime.stop(&id, left_ms).await?;
-            if let Ok(SeenContainer { state: SeenState::Exited { exit_code: KILLED, .. }, .. }) =
+            if let Ok(Container { state: ContainerState::Exited(Exit { code: Some(KILLED), .. }), .. }) =
                 runtime.inspect(&id).await
             {
                 tracing::warn!(

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent::identity::Join;
-use agent::runtime::SeenState;
+use agent::runtime::ContainerState;
 use agent::runtime::fake::FakeRuntime;
 use agent::session::Door;
 use proto::v1;
@@ -57,7 +57,7 @@ async fn until_node(site: &Site, name: &str, state: &str) -> v1::Node {
 
 /// How many containers run.
 fn running(engine: &FakeRuntime) -> usize {
-    engine.containers().iter().filter(|container| matches!(container.state, SeenState::Running { .. })).count()
+    engine.containers().iter().filter(|container| matches!(container.state, ContainerState::Running { .. })).count()
 }
 
 /// Where the ready tasks are.

@@ -99,7 +99,7 @@ fn rename(
 ) -> Option<Step> {
     let is_idle = task.busy.is_none() && !task.unsure && task.renaming.not_before.is_none_or(|at| at <= now);
     let container = task_state::current(assignment, observed)
-        .filter(|c| is_idle && !matches!(c.state, ContainerState::Transitional | ContainerState::Dead))?;
+        .filter(|c| is_idle && !matches!(c.state, ContainerState::Transitional(_) | ContainerState::Dead))?;
     let [expected, aside] = names(set, assignment);
     let name = match assignment.desired {
         Desired::Run if observed.containers().all(|other| other.name != expected) => expected,

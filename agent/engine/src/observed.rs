@@ -47,11 +47,13 @@ pub enum ContainerState {
     Running {
         /// Since when, by the engine's clock: tells one run of a container from the next.
         started_at: Wall,
+        /// On the host.
+        pid: i64,
     },
     /// Its process ended.
     Exited(Exit),
-    /// Paused, restarting, or a word we do not know: wait and look again.
-    Transitional,
+    /// Paused, restarting, or a word we do not know: wait and look again. The text is for diagnosis only.
+    Transitional(String),
     /// Half removed: it can only be removed.
     Dead,
 }
@@ -73,18 +75,26 @@ pub struct Exit {
 }
 
 impl ContainerState {
+    /// Sets `Exit::by_itself`, if it has exited.
+    pub fn ended(self, by_itself: bool) -> ContainerState {
+        match self {
+            ContainerState::Exited(exit) => ContainerState::Exited(Exit { by_itself, ..exit }),
+            other => other,
+        }
+    }
+
     /// When its present or last process began; `None` if there was none, or nobody can say.
     pub fn started_at(&self) -> Option<Wall> {
         match self {
-            ContainerState::Running { started_at } => Some(*started_at),
+            ContainerState::Running { started_at, .. } => Some(*started_at),
             ContainerState::Exited(exit) => exit.started_at,
-            ContainerState::Created | ContainerState::Transitional | ContainerState::Dead => None,
+            ContainerState::Created | ContainerState::Transitional(_) | ContainerState::Dead => None,
         }
     }
 
     /// It must be stopped before it can be removed.
     pub fn needs_stop(&self) -> bool {
-        matches!(self, ContainerState::Running { .. } | ContainerState::Transitional)
+        matches!(self, ContainerState::Running { .. } | ContainerState::Transitional(_))
     }
 }
 

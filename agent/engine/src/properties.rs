@@ -213,7 +213,7 @@ proptest! {
     #[test]
     fn a_node_keeps_its_promises(happenings in prop::collection::vec(happening(), 1..60)) {
         let mut world = World::new();
-        world.plant("stranger", &assignment(9, "web", 2, "a"), ContainerState::Running { started_at: world.wall() });
+        world.plant("stranger", &assignment(9, "web", 2, "a"), ContainerState::Running { started_at: world.wall(), pid: 1 });
         world.set.verdicts.insert("other".into(), Verdict::Stop);
         let (mut asked, mut said) = (Asked::default(), BTreeMap::new());
         for what in &happenings {

@@ -51,9 +51,9 @@ fn made_for(words: &[&str]) -> Assignment {
 
 fn state(word: &str, world: &World) -> ContainerState {
     match word {
-        "running" => ContainerState::Running { started_at: world.wall() },
+        "running" => ContainerState::Running { started_at: world.wall(), pid: 1 },
         "created" => ContainerState::Created,
-        "limbo" => ContainerState::Transitional,
+        "limbo" => ContainerState::Transitional("paused".to_owned()),
         "dead" => ContainerState::Dead,
         "exited" => ContainerState::Exited(Exit { code: Some(0), finished_at: Some(Wall(1)), ..Exit::default() }),
         other => panic!("unknown state {other}"),

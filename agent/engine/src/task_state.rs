@@ -47,7 +47,7 @@ fn rank(state: &ContainerState) -> u8 {
         ContainerState::Dead => 0,
         ContainerState::Created => 1,
         ContainerState::Exited(_) => 2,
-        ContainerState::Transitional => 3,
+        ContainerState::Transitional(_) => 3,
         ContainerState::Running { .. } => 4,
     }
 }
@@ -158,7 +158,7 @@ fn next_with_container(
             Some(at) => NextStep::Wait(at),
             None => NextStep::Do(Step::Start { container: container.id.clone() }),
         },
-        ContainerState::Transitional => NextStep::Rest,
+        ContainerState::Transitional(_) => NextStep::Rest,
         ContainerState::Dead => NextStep::Do(Step::Remove { container: container.id.clone() }),
     }
 }

@@ -252,7 +252,7 @@ impl World {
         let count = self.starts.entry(task).or_default();
         *count += 1;
         let started_at = Wall(self.now.0 + WALL_AHEAD + u64::from(*count));
-        self.set_state(id, ContainerState::Running { started_at });
+        self.set_state(id, ContainerState::Running { started_at, pid: 1 });
     }
 
     fn set_state(&mut self, id: &str, state: ContainerState) {
@@ -263,7 +263,7 @@ impl World {
 
     /// A running container's process ends; nobody has looked yet.
     pub fn end(&mut self, id: &str, code: i32) {
-        if let Some(ContainerState::Running { started_at }) = self.engine.get(id).map(|c| c.state.clone()) {
+        if let Some(ContainerState::Running { started_at, .. }) = self.engine.get(id).map(|c| c.state.clone()) {
             let finished_at = Some(self.wall());
             let by_itself = code == 0;
             let exit =

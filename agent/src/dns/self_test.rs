@@ -17,7 +17,7 @@ use proto::spec::ContainerSpec;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::sync::{oneshot, watch};
 
-use crate::runtime::{ContainerRuntime, SeenState};
+use crate::runtime::{ContainerRuntime, ContainerState};
 use crate::worker::View;
 
 /// Probe interval while DNS works: a firewall may be enabled at any time.
@@ -77,7 +77,7 @@ async fn is_answered(
     };
     for container in containers {
         if let Ok(seen) = runtime.inspect(&container).await
-            && let SeenState::Running { pid: pid @ 1.., .. } = seen.state
+            && let ContainerState::Running { pid: pid @ 1.., .. } = seen.state
         {
             return ask_both(pid, resolver).await;
         }

@@ -19,8 +19,8 @@ pub(super) use build::silent;
 
 use super::translate;
 use super::{
-    ContainerRuntime, CreateRequest, Created, EngineInfo, ExecOutcome, Hint, Identity, ImageInfo, LogChunk, LogQuery,
-    RuntimeError, SeenContainer, SeenState,
+    Container, ContainerRuntime, ContainerState, CreateRequest, Created, EngineInfo, ExecOutcome, Hint, Identity,
+    ImageInfo, LogChunk, LogQuery, RuntimeError,
 };
 use async_trait::async_trait;
 use bollard::errors::Error;
@@ -273,10 +273,10 @@ impl ContainerRuntime for DockerRuntime {
     async fn rename(&self, container_id: &str, name: &str) -> Result<(), RuntimeError> {
         self.rename_container(container_id, name).await
     }
-    async fn list(&self, identity: &Identity) -> Result<Vec<SeenContainer>, RuntimeError> {
+    async fn list(&self, identity: &Identity) -> Result<Vec<Container>, RuntimeError> {
         self.list_containers(identity).await
     }
-    async fn inspect(&self, container_id: &str) -> Result<SeenContainer, RuntimeError> {
+    async fn inspect(&self, container_id: &str) -> Result<Container, RuntimeError> {
         self.inspect_container(container_id).await
     }
     async fn events(
@@ -290,7 +290,7 @@ impl ContainerRuntime for DockerRuntime {
     }
     async fn server_user(&self, container_id: &str) -> Option<String> {
         match self.inspect_container(container_id).await.ok()?.state {
-            SeenState::Running { pid, .. } => process::server_user(pid),
+            ContainerState::Running { pid, .. } => process::server_user(pid),
             _ => None,
         }
     }

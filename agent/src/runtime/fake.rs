@@ -6,8 +6,8 @@
 mod world;
 
 use super::{
-    ContainerRuntime, CreateRequest, Created, EngineInfo, ExecOutcome, Hint, Identity, ImageInfo, LogChunk, LogQuery,
-    RuntimeError, SeenContainer,
+    Container, ContainerRuntime, CreateRequest, Created, EngineInfo, ExecOutcome, Hint, Identity, ImageInfo, LogChunk,
+    LogQuery, RuntimeError,
 };
 use async_trait::async_trait;
 use futures_util::StreamExt;
@@ -201,7 +201,7 @@ impl FakeRuntime {
     }
 
     /// All containers of every cluster and node, for assertions. Not recorded as a call.
-    pub fn containers(&self) -> Vec<SeenContainer> {
+    pub fn containers(&self) -> Vec<Container> {
         self.world().seen(None)
     }
 
@@ -304,11 +304,11 @@ impl ContainerRuntime for FakeRuntime {
         self.call(CallKind::Rename, container_id, |world| world.rename(container_id, name)).await
     }
 
-    async fn list(&self, identity: &Identity) -> Result<Vec<SeenContainer>, RuntimeError> {
+    async fn list(&self, identity: &Identity) -> Result<Vec<Container>, RuntimeError> {
         self.call(CallKind::List, "", |world| Ok(world.seen(Some(identity)))).await
     }
 
-    async fn inspect(&self, container_id: &str) -> Result<SeenContainer, RuntimeError> {
+    async fn inspect(&self, container_id: &str) -> Result<Container, RuntimeError> {
         self.call(CallKind::Inspect, container_id, |world| world.inspect(container_id)).await
     }
 

@@ -11,12 +11,14 @@ pub mod translate;
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use proto::assignment::{Assignment, NodeNetwork};
-use proto::id::{ClusterId, NodeId, ServiceKey, Slot, TaskId};
+use proto::id::{ClusterId, NodeId, TaskId};
 use proto::needs::Lack;
 use proto::revision::{Epoch, Wall};
 use proto::spec::{ContainerSpec, HealthCheck, Hook};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+
+pub use crate::engine::observed::{Container, ContainerState, Exit};
 
 /// The cluster and node, as used in the labels and names of Docker objects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,58 +36,6 @@ impl Identity {
     /// Interface name of the node's bridge, within the kernel's 15 characters.
     pub fn bridge_name(&self) -> String {
         format!("wh-{}", self.cluster.short())
-    }
-}
-
-/// A container of ours as the engine lists it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SeenContainer {
-    pub id: String,
-    /// Its name without the leading slash.
-    pub name: String,
-    /// Read from the container's labels, like the next four fields.
-    pub task: TaskId,
-    pub service: ServiceKey,
-    pub slot: Slot,
-    pub generation: u64,
-    /// Hash of the spec it was made from.
-    pub spec_hash: String,
-    /// Named and anonymous volumes: container path to Docker volume name.
-    pub volumes: BTreeMap<String, String>,
-    pub state: SeenState,
-}
-
-/// A container's state as Docker reports it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SeenState {
-    /// Made, never started.
-    Created,
-    Running {
-        started_at: Wall,
-        /// Its process id on the host.
-        pid: i64,
-    },
-    Exited {
-        started_at: Option<Wall>,
-        finished_at: Option<Wall>,
-        exit_code: i32,
-        oom_killed: bool,
-        /// Docker's error message, such as why the container could not start.
-        error: String,
-        /// Exited with 0 without being asked to stop. False if Docker's events no longer show it.
-        by_itself: bool,
-    },
-    /// Paused, restarting, dead or unrecognized. The caller waits and inspects again.
-    Other(String),
-}
-
-impl SeenState {
-    /// Sets `by_itself` if the state is `Exited`.
-    pub fn ended(mut self, by: bool) -> SeenState {
-        if let SeenState::Exited { by_itself, .. } = &mut self {
-            *by_itself = by;
-        }
-        self
     }
 }
 
@@ -272,8 +222,8 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     /// Gives a container another name, running or not.
     async fn rename(&self, container_id: &str, name: &str) -> Result<(), RuntimeError>;
     /// All containers labelled for this cluster and node. Never returns a partial list.
-    async fn list(&self, identity: &Identity) -> Result<Vec<SeenContainer>, RuntimeError>;
-    async fn inspect(&self, container_id: &str) -> Result<SeenContainer, RuntimeError>;
+    async fn list(&self, identity: &Identity) -> Result<Vec<Container>, RuntimeError>;
+    async fn inspect(&self, container_id: &str) -> Result<Container, RuntimeError>;
     /// Subscribes to container events. The stream ends on disconnect; the caller must then list again.
     async fn events(&self, identity: &Identity)
     -> Result<BoxStream<'static, Result<Hint, RuntimeError>>, RuntimeError>;

@@ -123,7 +123,6 @@ impl Worker {
         let (runtime, events) = (Arc::clone(&self.parts.runtime), self.events.clone());
         tokio::spawn(async move {
             let list = runtime.list(&identity(&set)).await;
-            let list = list.map(|list| list.into_iter().map(Into::into).collect());
             let _ = events.send(Event::Listed { begun, list });
         });
     }

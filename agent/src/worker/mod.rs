@@ -13,8 +13,8 @@
 
 mod act;
 mod probes;
-mod seen;
 mod steps;
+mod trouble;
 mod watch;
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::seen::trouble;
+use super::trouble::trouble;
 use crate::engine::health::ImageCheck;
 use crate::engine::observed::VolumesByPath;
 use crate::engine::{Container, Outcome, Step, Trouble};
@@ -293,7 +293,7 @@ impl StepRunner {
     /// Inspects the container after a successful step. If that fails, the outcome counts as unknown.
     async fn certain(&self, container: &str) -> Result<(Outcome, ContainerLook), StepError> {
         match self.runtime.inspect(container).await {
-            Ok(seen) => Ok((Outcome::Done, ContainerLook::Container(Box::new(seen.into())))),
+            Ok(seen) => Ok((Outcome::Done, ContainerLook::Container(Box::new(seen)))),
             Err(RuntimeError::NotFound { .. }) => Ok((Outcome::Done, ContainerLook::Gone(container.to_owned()))),
             Err(error) => Err(StepError::Trouble(Trouble::Unknown(error.to_string()))),
         }
@@ -312,7 +312,7 @@ impl StepRunner {
 
     pub async fn look(&self, container: &str) -> ContainerLook {
         match self.runtime.inspect(container).await {
-            Ok(seen) => ContainerLook::Container(Box::new(seen.into())),
+            Ok(seen) => ContainerLook::Container(Box::new(seen)),
             Err(RuntimeError::NotFound { .. }) => ContainerLook::Gone(container.to_owned()),
             Err(_) => ContainerLook::Unknown,
         }

@@ -30,7 +30,7 @@ struct Bench {
 
 #[derive(Debug, Default)]
 struct BenchState {
-    containers: BTreeMap<String, SeenContainer>,
+    containers: BTreeMap<String, Container>,
     made: u32,
     calls: Vec<String>,
     /// Starts of this container never end.
@@ -55,7 +55,7 @@ impl Bench {
         if down { Err(RuntimeError::Unreachable { endpoint: "bench".into(), cause: "down".into() }) } else { Ok(()) }
     }
 
-    fn find(&self, id: &str) -> Result<SeenContainer, RuntimeError> {
+    fn find(&self, id: &str) -> Result<Container, RuntimeError> {
         self.with(|s| s.containers.get(id).cloned()).ok_or(RuntimeError::NotFound { what: id.into() })
     }
 
@@ -63,15 +63,15 @@ impl Bench {
         let now = self.clock.wall();
         let task = self.with(|s| {
             let container = s.containers.get_mut(id).unwrap();
-            let SeenState::Running { started_at, .. } = container.state else { return None };
-            container.state = SeenState::Exited {
+            let ContainerState::Running { started_at, .. } = container.state else { return None };
+            container.state = ContainerState::Exited(Exit {
                 started_at: Some(started_at),
                 finished_at: Some(now),
-                exit_code,
+                code: Some(exit_code),
                 oom_killed: false,
                 error: String::new(),
                 by_itself: false,
-            };
+            });
             Some(container.task)
         });
         if let Some(task) = task {
@@ -115,7 +115,7 @@ impl ContainerRuntime for Bench {
             s.made += 1;
             let id = format!("c{}", s.made);
             s.calls.push(format!("create {id}"));
-            let container = SeenContainer {
+            let container = Container {
                 id: id.clone(),
                 name: request.name.clone(),
                 task: made.task,
@@ -124,7 +124,7 @@ impl ContainerRuntime for Bench {
                 generation: made.generation,
                 spec_hash: made.spec_hash.clone(),
                 volumes: request.volumes.clone(),
-                state: SeenState::Created,
+                state: ContainerState::Created,
             };
             s.containers.insert(id.clone(), container);
             Created { id, warnings: Vec::new() }
@@ -139,7 +139,7 @@ impl ContainerRuntime for Bench {
         let started_at = self.clock.wall();
         self.with(|s| {
             s.calls.push(format!("start {id}"));
-            s.containers.get_mut(id).unwrap().state = SeenState::Running { started_at, pid: 1 };
+            s.containers.get_mut(id).unwrap().state = ContainerState::Running { started_at, pid: 1 };
         });
         Ok(())
     }
@@ -160,11 +160,11 @@ impl ContainerRuntime for Bench {
         self.with(|s| s.containers.get_mut(id).unwrap().name = name.to_owned());
         Ok(())
     }
-    async fn list(&self, _: &Identity) -> Result<Vec<SeenContainer>, RuntimeError> {
+    async fn list(&self, _: &Identity) -> Result<Vec<Container>, RuntimeError> {
         self.up()?;
         Ok(self.with(|s| s.containers.values().cloned().collect()))
     }
-    async fn inspect(&self, id: &str) -> Result<SeenContainer, RuntimeError> {
+    async fn inspect(&self, id: &str) -> Result<Container, RuntimeError> {
         self.up()?;
         tokio::time::sleep(Duration::from_millis(3)).await;
         self.find(id)
@@ -390,14 +390,14 @@ async fn a_death_without_a_hint_is_noticed_by_the_list() {
     node.assign(vec![assignment(1, "web", 1, "app")]);
     node.until(1, running).await;
     node.bench.with(|s| {
-        s.containers.get_mut("c1").unwrap().state = SeenState::Exited {
+        s.containers.get_mut("c1").unwrap().state = ContainerState::Exited(Exit {
             started_at: None,
             finished_at: None,
-            exit_code: 1,
+            code: Some(1),
             oom_killed: false,
             error: String::new(),
             by_itself: false,
-        };
+        });
     });
     let took = node.until(1, |s| s.incarnation == 2 && running(s)).await;
     assert!(took <= 11_000, "{took}");

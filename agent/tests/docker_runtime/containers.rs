@@ -1,7 +1,7 @@
 //! Containers from their making to their removal.
 
 use crate::lab::{Lab, PATIENCE, docker};
-use agent::runtime::{ContainerRuntime, Hint, LogChunk, LogQuery, RuntimeError, SeenState};
+use agent::runtime::{ContainerRuntime, ContainerState, Exit, Hint, LogChunk, LogQuery, RuntimeError};
 use futures_util::{StreamExt, TryStreamExt};
 use proto::id::{NodeId, TaskId};
 use proto::spec::{
@@ -14,8 +14,8 @@ use tokio::time::timeout;
 
 const SLEEP: [&str; 2] = ["sleep", "1000"];
 
-fn exited_with(code: i32) -> impl Fn(&SeenState) -> bool {
-    move |state| matches!(state, SeenState::Exited { exit_code, .. } if *exit_code == code)
+fn exited_with(code: i32) -> impl Fn(&ContainerState) -> bool {
+    move |state| matches!(state, ContainerState::Exited(Exit { code: Some(exit_code), .. }) if *exit_code == code)
 }
 
 #[tokio::test]
@@ -23,12 +23,12 @@ async fn from_making_to_removal() {
     let lab = Lab::new().await;
     let mut hints = lab.runtime.events(&lab.identity).await.unwrap();
     let id = lab.runtime.create(&lab.request(1, &SLEEP)).await.unwrap().id;
-    assert_eq!(lab.runtime.inspect(&id).await.unwrap().state, SeenState::Created);
+    assert_eq!(lab.runtime.inspect(&id).await.unwrap().state, ContainerState::Created);
 
     lab.runtime.start(&id).await.unwrap();
     lab.runtime.start(&id).await.expect("starting what runs is fine");
     let seen = lab.runtime.inspect(&id).await.unwrap();
-    assert!(matches!(seen.state, SeenState::Running { pid: 2.., .. }), "{seen:?}");
+    assert!(matches!(seen.state, ContainerState::Running { pid: 2.., .. }), "{seen:?}");
     assert_eq!((seen.task, seen.name.as_str()), (TaskId(1), lab.request(1, &SLEEP).name.as_str()));
     assert_eq!(lab.runtime.list(&lab.identity).await.unwrap(), [seen]);
     let elsewhere = agent::runtime::Identity { node: NodeId(0x52), ..lab.identity.clone() };
@@ -43,7 +43,7 @@ async fn from_making_to_removal() {
     lab.until(&id, exited_with(137)).await;
 
     lab.runtime.start(&id).await.expect("an exited container starts again");
-    lab.until(&id, |state| matches!(state, SeenState::Running { .. })).await;
+    lab.until(&id, |state| matches!(state, ContainerState::Running { .. })).await;
     lab.runtime.stop(&id, 100).await.unwrap();
     lab.runtime.remove(&id).await.unwrap();
     assert_eq!(lab.runtime.list(&lab.identity).await.unwrap(), []);
@@ -232,7 +232,7 @@ async fn a_command_past_its_time_leaves_nothing_behind() {
     lab.until_processes(&id, |count| count >= 4).await;
     caller.abort();
     lab.until_processes(&id, |count| count == 1).await;
-    assert!(matches!(lab.runtime.inspect(&id).await.unwrap().state, SeenState::Running { .. }));
+    assert!(matches!(lab.runtime.inspect(&id).await.unwrap().state, ContainerState::Running { .. }));
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use agent::runtime::build::{BuildError, build_image};
 use agent::runtime::docker::{DEFAULT_ENDPOINT, DockerRuntime};
-use agent::runtime::{ContainerRuntime, CreateRequest, Identity, RuntimeError, SeenContainer, SeenState};
+use agent::runtime::{Container, ContainerRuntime, ContainerState, CreateRequest, Identity, RuntimeError};
 use proto::assignment::{Assignment, Desired, NodeNetwork};
 use proto::build::{BuildContext, BuildSpec};
 use proto::id::{ClusterId, NodeId, ServiceKey, Slot, TaskId};
@@ -174,7 +174,7 @@ impl Lab {
     }
 
     /// Looks until the container is as wanted.
-    pub async fn until(&self, id: &str, wanted: impl Fn(&SeenState) -> bool) -> SeenContainer {
+    pub async fn until(&self, id: &str, wanted: impl Fn(&ContainerState) -> bool) -> Container {
         let looking = async {
             loop {
                 let seen = self.runtime.inspect(id).await.expect("inspected");

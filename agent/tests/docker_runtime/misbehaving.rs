@@ -2,7 +2,7 @@
 
 use crate::strange_engine::{Answer, StrangeEngine};
 use agent::runtime::docker::{Deadlines, DockerRuntime};
-use agent::runtime::{ContainerRuntime, Identity, RuntimeError, SeenState};
+use agent::runtime::{ContainerRuntime, ContainerState, Identity, RuntimeError};
 use futures_util::StreamExt;
 use proto::id::{ClusterId, NodeId, TaskId};
 use proto::revision::Epoch;
@@ -172,10 +172,10 @@ async fn one_strange_container_does_not_hide_the_others() {
     let seen = timeout(PATIENCE, quick(&engine).list(&identity())).await.expect("it ends").unwrap();
     let tasks: Vec<TaskId> = seen.iter().map(|c| c.task).collect();
     assert_eq!(tasks, [1, 2, 4, 6].map(TaskId), "only the vanished one and the stranger are left out");
-    assert!(matches!(seen[0].state, SeenState::Running { pid: 5, .. }), "{:?}", seen[0]);
-    assert_eq!(seen[1].state, SeenState::Other("napping".to_owned()));
+    assert!(matches!(seen[0].state, ContainerState::Running { pid: 5, .. }), "{:?}", seen[0]);
+    assert_eq!(seen[1].state, ContainerState::Transitional("napping".to_owned()));
     for (unknown, part) in [(&seen[2], "did not finish"), (&seen[3], "cannot read its layer")] {
-        assert!(matches!(&unknown.state, SeenState::Other(why) if why.contains(part)), "{unknown:?}");
+        assert!(matches!(&unknown.state, ContainerState::Transitional(why) if why.contains(part)), "{unknown:?}");
     }
 }
 

@@ -65,7 +65,7 @@ impl Docker {
             generation: 0,
             spec_hash: String::new(),
             volumes: BTreeMap::new(),
-            state: ContainerState::Running { started_at: Wall(1) },
+            state: ContainerState::Running { started_at: Wall(1), pid: 1 },
         };
         let foreign =
             Real { shown, foreign: true, image: "other".into(), address: None, ports: Vec::new(), runs: 1, began: 0 };
@@ -142,14 +142,14 @@ impl Docker {
         }
         container.runs += 1;
         container.began = now;
-        container.shown.state = ContainerState::Running { started_at: wall };
+        container.shown.state = ContainerState::Running { started_at: wall, pid: 1 };
         true
     }
 
     /// Its process ends; false when none ran.
     pub fn end(&mut self, id: &str, code: i32, wall: Wall) -> bool {
         let Some(container) = self.containers.get_mut(id) else { return false };
-        let ContainerState::Running { started_at } = container.shown.state else { return false };
+        let ContainerState::Running { started_at, .. } = container.shown.state else { return false };
         let (started_at, finished_at, by_itself) = (Some(started_at), Some(wall), code == 0);
         let exit = Exit { started_at, finished_at, code: Some(code), by_itself, ..Exit::default() };
         container.shown.state = ContainerState::Exited(exit);

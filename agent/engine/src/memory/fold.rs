@@ -56,7 +56,7 @@ impl TaskMemory {
         let at_start = health::effective(&assignment.health, image_check.as_ref()).at_start();
         match current(assignment, observed) {
             // What was seen before a hint of death does not contradict it: only another look ends the suspicion.
-            Some(Container { id, state: ContainerState::Running { started_at }, .. }) => {
+            Some(Container { id, state: ContainerState::Running { started_at, .. }, .. }) => {
                 self.seen_running(assignment, (id, *started_at), at_start, now, wall);
             }
             Some(Container { id, state: ContainerState::Exited(exit), .. }) => {

@@ -2,7 +2,7 @@
 
 use super::super::translate::seen::{self, Inspected, LabelError, Listed};
 use super::super::translate::{self, Facts};
-use super::super::{CreateRequest, Created, Identity, RuntimeError, SeenContainer, SeenState};
+use super::super::{Container, ContainerState, CreateRequest, Created, Identity, RuntimeError};
 use super::failure::Thing;
 use super::{DockerRuntime, gone_is_fine, plain};
 use bollard::errors::Error;
@@ -200,12 +200,12 @@ impl DockerRuntime {
         .await
     }
 
-    pub(super) async fn inspect_container(&self, id: &str) -> Result<SeenContainer, RuntimeError> {
+    pub(super) async fn inspect_container(&self, id: &str) -> Result<Container, RuntimeError> {
         let inspected = self.look_at(id, self.deadlines().look).await?;
         let by_itself = self.ended_by_itself(&inspected, self.deadlines().look).await?;
         let seen = seen::container(&inspected)
             .map_err(|error| RuntimeError::Nonsense { call: INSPECT, cause: error.to_string() })?;
-        Ok(SeenContainer { state: seen.state.ended(by_itself), ..seen })
+        Ok(Container { state: seen.state.ended(by_itself), ..seen })
     }
 
     /// Inspects a container, falling back to lenient parsing if bollard cannot decode the response.
@@ -226,13 +226,14 @@ impl DockerRuntime {
         }
     }
 
-    pub(super) async fn list_containers(&self, identity: &Identity) -> Result<Vec<SeenContainer>, RuntimeError> {
+    pub(super) async fn list_containers(&self, identity: &Identity) -> Result<Vec<Container>, RuntimeError> {
         let mut ours = Vec::new();
         for listed in self.listed(HashMap::from([("label".to_owned(), our_labels(identity))])).await? {
             let none = HashMap::new();
             let name = listed.names.as_deref().unwrap_or_default().first().map_or("", String::as_str);
             let labels = listed.labels.as_ref().unwrap_or(&none);
-            match seen::identify(&listed.id, name, labels, SeenState::Other("not looked at yet".to_owned())) {
+            match seen::identify(&listed.id, name, labels, ContainerState::Transitional("not looked at yet".to_owned()))
+            {
                 Ok(container) => ours.push(container),
                 Err(error @ LabelError::OtherVersion { .. }) => {
                     let cause = format!("container `{}`: {error}", listed.id);
@@ -242,8 +243,8 @@ impl DockerRuntime {
             }
         }
         let looks = ours.into_iter().map(|container| self.clone().completed(container));
-        let seen: Vec<Option<SeenContainer>> = stream::iter(looks).buffer_unordered(INSPECTIONS).try_collect().await?;
-        let mut seen: Vec<SeenContainer> = seen.into_iter().flatten().collect();
+        let seen: Vec<Option<Container>> = stream::iter(looks).buffer_unordered(INSPECTIONS).try_collect().await?;
+        let mut seen: Vec<Container> = seen.into_iter().flatten().collect();
         seen.sort_by(|a, b| (a.task, &a.id).cmp(&(b.task, &b.id)));
         Ok(seen)
     }
@@ -266,20 +267,20 @@ impl DockerRuntime {
         }
     }
 
-    /// Fills in a listed container's state. `None` if it has vanished; `SeenState::Other` if the inspect fails.
-    async fn completed(self, mut container: SeenContainer) -> Result<Option<SeenContainer>, RuntimeError> {
+    /// Fills in a listed container's state. `None` if it has vanished; `ContainerState::Transitional` if the inspect fails.
+    async fn completed(self, mut container: Container) -> Result<Option<Container>, RuntimeError> {
         match self.look_at(&container.id, self.deadlines().look_within_list).await {
             Ok(inspected) => {
                 container.volumes = seen::volumes(&inspected);
                 container.state = match self.ended_by_itself(&inspected, self.deadlines().look_within_list).await {
                     Ok(by_itself) => seen::state(&inspected.state).ended(by_itself),
                     Err(gone @ RuntimeError::Unreachable { .. }) => return Err(gone),
-                    Err(error) => SeenState::Other(error.to_string()),
+                    Err(error) => ContainerState::Transitional(error.to_string()),
                 }
             }
             Err(RuntimeError::NotFound { .. }) => return Ok(None),
             Err(gone @ RuntimeError::Unreachable { .. }) => return Err(gone),
-            Err(error) => container.state = SeenState::Other(error.to_string()),
+            Err(error) => container.state = ContainerState::Transitional(error.to_string()),
         }
         Ok(Some(container))
     }

@@ -1,6 +1,6 @@
 //! The fake engine behaves as the real one where it matters, and goes wrong when told to.
 
-use super::super::SeenState;
+use super::super::{ContainerState, Exit};
 use super::*;
 use proto::assignment::{Assignment, Desired};
 use proto::id::{ClusterId, NodeId, ServiceKey, Slot};
@@ -69,18 +69,18 @@ async fn a_life() {
     let mut hints = fake.events(&identity(1)).await.unwrap();
     let mut elsewhere = fake.events(&identity(2)).await.unwrap();
     let id = running(&fake, 1).await;
-    assert_eq!(fake.inspect(&id).await.unwrap().state, SeenState::Running { started_at: Wall(1_000), pid: 1_001 });
+    assert_eq!(fake.inspect(&id).await.unwrap().state, ContainerState::Running { started_at: Wall(1_000), pid: 1_001 });
     fake.set_now(Wall(5_000));
     assert!(fake.kill_for_memory(TaskId(1)));
     assert!(!fake.exit(TaskId(1), 0), "nothing runs any more");
-    let ended = SeenState::Exited {
+    let ended = ContainerState::Exited(Exit {
         started_at: Some(Wall(1_000)),
         finished_at: Some(Wall(5_000)),
-        exit_code: 137,
+        code: Some(137),
         oom_killed: true,
         error: String::new(),
         by_itself: false,
-    };
+    });
     assert_eq!(fake.list(&identity(1)).await.unwrap()[0].state, ended);
     assert_eq!(fake.list(&identity(2)).await.unwrap(), []);
     fake.remove(&id).await.unwrap();
@@ -131,10 +131,10 @@ async fn faults_happen_once_each_and_in_order() {
     fake.fault(CallKind::Start, Fault::Fails(error.clone()));
     fake.fault(CallKind::Start, Fault::FailsAfter(error.clone()));
     assert_eq!(fake.start(&id).await, Err(error.clone()));
-    assert_eq!(fake.inspect(&id).await.unwrap().state, SeenState::Created, "not done");
+    assert_eq!(fake.inspect(&id).await.unwrap().state, ContainerState::Created, "not done");
     assert_eq!(fake.faults_left(), 1);
     assert_eq!(fake.start(&id).await, Err(error));
-    assert!(matches!(fake.inspect(&id).await.unwrap().state, SeenState::Running { .. }), "done, though it failed");
+    assert!(matches!(fake.inspect(&id).await.unwrap().state, ContainerState::Running { .. }), "done, though it failed");
 
     fake.fault(CallKind::List, Fault::Nonsense);
     assert!(matches!(fake.list(&identity(1)).await, Err(RuntimeError::Nonsense { .. })));
@@ -144,7 +144,7 @@ async fn faults_happen_once_each_and_in_order() {
     assert_eq!(fake.list(&identity).await.unwrap().len(), 1);
     fake.fault(CallKind::Stop, Fault::HangsAfter);
     assert!(timeout(Duration::from_secs(3600), fake.stop(&id, 10)).await.is_err());
-    assert!(matches!(fake.inspect(&id).await.unwrap().state, SeenState::Exited { .. }), "done, though nobody knows");
+    assert!(matches!(fake.inspect(&id).await.unwrap().state, ContainerState::Exited(_)), "done, though nobody knows");
     assert_eq!(fake.faults_left(), 0);
 }
 
@@ -154,7 +154,7 @@ async fn a_deaf_process_takes_its_grace() {
     let (polite, deaf) = (running(&fake, 1).await, running(&fake, 2).await);
     fake.ignore_stop(TaskId(2));
     let code = async |id: &str| match fake.inspect(id).await.unwrap().state {
-        SeenState::Exited { exit_code, .. } => exit_code,
+        ContainerState::Exited(Exit { code: Some(exit_code), .. }) => exit_code,
         other => panic!("{other:?}"),
     };
     for (id, expect, waits_ms) in [(&polite, 143, 0), (&deaf, 137, 700)] {
@@ -190,17 +190,17 @@ async fn the_engine_goes_away_and_comes_back() {
     fake.engine_down();
     assert!(matches!(fake.list(&identity(1)).await, Err(RuntimeError::Unreachable { .. })));
     fake.engine_up(true);
-    assert!(matches!(fake.inspect(&id).await.unwrap().state, SeenState::Running { .. }));
+    assert!(matches!(fake.inspect(&id).await.unwrap().state, ContainerState::Running { .. }));
     fake.engine_down();
     fake.engine_up(false);
-    assert!(matches!(fake.inspect(&id).await.unwrap().state, SeenState::Exited { exit_code: 137, .. }));
+    assert!(matches!(fake.inspect(&id).await.unwrap().state, ContainerState::Exited(Exit { code: Some(137), .. })));
 
     let mut crash = request(2);
     crash.assignment.container = ContainerSpec { image: "crash".to_owned(), ..ContainerSpec::default() }.into();
     fake.add_image("crash", ImageInfo::default());
     let crash = fake.create(&crash).await.unwrap().id;
     fake.start(&crash).await.unwrap();
-    assert!(matches!(fake.inspect(&crash).await.unwrap().state, SeenState::Exited { exit_code: 3, .. }));
+    assert!(matches!(fake.inspect(&crash).await.unwrap().state, ContainerState::Exited(Exit { code: Some(3), .. })));
     fake.remove_by_hand(TaskId(2));
     assert_eq!(fake.containers().len(), 1);
     assert!(fake.request(TaskId(1)).is_some() && fake.request(TaskId(2)).is_none());

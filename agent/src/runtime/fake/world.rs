@@ -5,7 +5,7 @@
 
 use super::super::translate::{self, wanted_volumes};
 use super::super::{
-    CreateRequest, Hint, Identity, ImageInfo, LogChunk, LogQuery, RuntimeError, SeenContainer, SeenState,
+    Container, ContainerState, CreateRequest, Exit, Hint, Identity, ImageInfo, LogChunk, LogQuery, RuntimeError,
 };
 use super::{Call, CallKind, ExecOutcome, ExecScript, Fault};
 use proto::assignment::NodeNetwork;
@@ -32,26 +32,26 @@ pub(super) struct World {
     pub deaf: BTreeSet<TaskId>,
     pub calls: Vec<Call>,
     pub listeners: Vec<(Identity, mpsc::UnboundedSender<Hint>)>,
-    containers: BTreeMap<String, Container>,
+    containers: BTreeMap<String, FakeContainer>,
     made: u64,
     started: i64,
 }
 
 #[derive(Debug)]
-struct Container {
+struct FakeContainer {
     request: CreateRequest,
-    state: SeenState,
+    state: ContainerState,
     log: Vec<LogChunk>,
     followers: Vec<mpsc::UnboundedSender<LogChunk>>,
 }
 
-impl Container {
+impl FakeContainer {
     fn task(&self) -> TaskId {
         self.request.assignment.task
     }
 
     fn runs(&self) -> bool {
-        matches!(self.state, SeenState::Running { .. })
+        matches!(self.state, ContainerState::Running { .. })
     }
 }
 
@@ -112,8 +112,12 @@ impl World {
         self.volumes.extend(request.volumes.values().cloned());
         self.made += 1;
         let id = format!("{:064x}", self.made);
-        let container =
-            Container { request: request.clone(), state: SeenState::Created, log: Vec::new(), followers: Vec::new() };
+        let container = FakeContainer {
+            request: request.clone(),
+            state: ContainerState::Created,
+            log: Vec::new(),
+            followers: Vec::new(),
+        };
         self.containers.insert(id.clone(), container);
         self.hint(&id, "create");
         Ok(id)
@@ -130,14 +134,14 @@ impl World {
             return Err(RuntimeError::Refused { call: "start a container", cause });
         }
         let addresses = &container.request.assignment.addresses;
-        let shares = |other: &Container| other.request.assignment.addresses.iter().any(|a| addresses.contains(a));
+        let shares = |other: &FakeContainer| other.request.assignment.addresses.iter().any(|a| addresses.contains(a));
         if self.containers.values().any(|other| other.runs() && shares(other)) {
             let cause = "Address already in use".to_owned();
             return Err(RuntimeError::Conflict { what: "the address".to_owned(), cause });
         }
         let image = container.request.assignment.container.image.clone();
         self.started += 1;
-        let state = SeenState::Running { started_at: self.now, pid: FIRST_PID + self.started };
+        let state = ContainerState::Running { started_at: self.now, pid: FIRST_PID + self.started };
         self.set(id, state, "start");
         if let Some(code) = self.exits_on_start.get(&image).copied() {
             self.end(id, code, false, true);
@@ -161,7 +165,7 @@ impl World {
     }
 
     pub fn remove(&mut self, id: &str) -> Result<(), RuntimeError> {
-        if self.containers.get(id).is_some_and(Container::runs) {
+        if self.containers.get(id).is_some_and(FakeContainer::runs) {
             let cause = "You cannot remove a running container".to_owned();
             return Err(RuntimeError::Conflict { what: format!("container `{id}`"), cause });
         }
@@ -187,15 +191,15 @@ impl World {
         }
     }
 
-    pub fn inspect(&self, id: &str) -> Result<SeenContainer, RuntimeError> {
+    pub fn inspect(&self, id: &str) -> Result<Container, RuntimeError> {
         let container = self.containers.get(id).ok_or_else(|| absent(id))?;
         Ok(seen(id, container))
     }
 
     /// The containers, optionally only those of one cluster and node, sorted by task.
-    pub fn seen(&self, identity: Option<&Identity>) -> Vec<SeenContainer> {
-        let ours = |c: &Container| identity.is_none_or(|i| same_node(i, &c.request.identity));
-        let mut all: Vec<SeenContainer> =
+    pub fn seen(&self, identity: Option<&Identity>) -> Vec<Container> {
+        let ours = |c: &FakeContainer| identity.is_none_or(|i| same_node(i, &c.request.identity));
+        let mut all: Vec<Container> =
             self.containers.iter().filter(|(_, c)| ours(c)).map(|(id, c)| seen(id, c)).collect();
         all.sort_by(|a, b| (a.task, &a.id).cmp(&(b.task, &b.id)));
         all
@@ -207,7 +211,7 @@ impl World {
 
     pub fn exit(&mut self, task: TaskId, exit_code: i32, oom_killed: bool) -> bool {
         let ids = self.ids_of(task);
-        let running = ids.into_iter().find(|id| self.containers.get(id).is_some_and(Container::runs));
+        let running = ids.into_iter().find(|id| self.containers.get(id).is_some_and(FakeContainer::runs));
         match running {
             Some(id) => {
                 self.end(&id, exit_code, oom_killed, !oom_killed);
@@ -260,7 +264,7 @@ impl World {
     }
 
     pub fn remove_volume(&mut self, name: &str) -> Result<(), RuntimeError> {
-        let mounts = |c: &Container| volumes(&c.request).values().any(|mounted| mounted == name);
+        let mounts = |c: &FakeContainer| volumes(&c.request).values().any(|mounted| mounted == name);
         if self.containers.values().any(mounts) {
             let cause = "volume is in use".to_owned();
             return Err(RuntimeError::Conflict { what: format!("volume `{name}`"), cause });
@@ -275,23 +279,23 @@ impl World {
 
     fn end(&mut self, id: &str, exit_code: i32, oom_killed: bool, by_itself: bool) {
         let Some(container) = self.containers.get_mut(id) else { return };
-        let SeenState::Running { started_at, .. } = container.state else { return };
+        let ContainerState::Running { started_at, .. } = container.state else { return };
         container.followers.clear();
-        let state = SeenState::Exited {
+        let state = ContainerState::Exited(Exit {
             started_at: Some(started_at),
             finished_at: Some(self.now),
-            exit_code,
+            code: Some(exit_code),
             oom_killed,
             error: String::new(),
             by_itself,
-        };
+        });
         if oom_killed {
             self.hint(id, "oom");
         }
         self.set(id, state, "die");
     }
 
-    fn set(&mut self, id: &str, state: SeenState, action: &str) {
+    fn set(&mut self, id: &str, state: ContainerState, action: &str) {
         if let Some(container) = self.containers.get_mut(id) {
             container.state = state;
         }
@@ -320,9 +324,9 @@ fn absent(id: &str) -> RuntimeError {
     RuntimeError::NotFound { what: format!("container `{id}`") }
 }
 
-fn seen(id: &str, container: &Container) -> SeenContainer {
+fn seen(id: &str, container: &FakeContainer) -> Container {
     let assignment = &container.request.assignment;
-    SeenContainer {
+    Container {
         id: id.to_owned(),
         name: container.request.name.clone(),
         task: assignment.task,

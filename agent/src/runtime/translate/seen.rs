@@ -1,9 +1,9 @@
 //! Converts Docker's list and inspect responses to our container types.
 //!
-//! Reads only the needed fields and maps unknown states to `Other`, so that a newer Docker cannot make running
+//! Reads only the needed fields and maps unknown states to `Transitional`, so that a newer Docker cannot make running
 //! containers look gone.
 
-use super::super::{SeenContainer, SeenState};
+use super::super::{Container, ContainerState, Exit};
 use super::when;
 use bollard::models::{ContainerInspectResponse, ContainerSummary};
 use proto::id::{ServiceKey, Slot, TaskId};
@@ -154,13 +154,13 @@ pub enum LabelError {
     OtherVersion { version: String },
 }
 
-/// Builds a `SeenContainer` from a container's labels. Fails if they do not identify a task.
+/// Builds a `Container` from a container's labels. Fails if they do not identify a task.
 pub fn identify(
     id: &str,
     name: &str,
     labels: &HashMap<String, String>,
-    state: SeenState,
-) -> Result<SeenContainer, LabelError> {
+    state: ContainerState,
+) -> Result<Container, LabelError> {
     parse_labels(id, name, labels, state).map_err(|foreign| match labels.get(label::LABELS) {
         Some(version) if version != label::VERSION => LabelError::OtherVersion { version: version.clone() },
         _ => foreign,
@@ -171,13 +171,13 @@ fn parse_labels(
     id: &str,
     name: &str,
     labels: &HashMap<String, String>,
-    state: SeenState,
-) -> Result<SeenContainer, LabelError> {
+    state: ContainerState,
+) -> Result<Container, LabelError> {
     fn read<T: std::str::FromStr>(labels: &HashMap<String, String>, label: &'static str) -> Result<T, LabelError> {
         let value = labels.get(label).cloned().unwrap_or_default();
         value.parse().map_err(|_| LabelError::Foreign { label, value })
     }
-    Ok(SeenContainer {
+    Ok(Container {
         id: id.to_owned(),
         name: name.trim_start_matches('/').to_owned(),
         task: read::<TaskId>(labels, label::TASK)?,
@@ -190,31 +190,32 @@ fn parse_labels(
     })
 }
 
-pub fn state(state: &State) -> SeenState {
+pub fn state(state: &State) -> ContainerState {
     match state.status.as_str() {
-        "created" => SeenState::Created,
+        "created" => ContainerState::Created,
         "running" => match when::parse(&state.started_at) {
-            Some(started_at) => SeenState::Running { started_at, pid: state.pid },
-            None => SeenState::Other(format!("running since `{}`", state.started_at)),
+            Some(started_at) => ContainerState::Running { started_at, pid: state.pid },
+            None => ContainerState::Transitional(format!("running since `{}`", state.started_at)),
         },
-        "exited" => SeenState::Exited {
+        "exited" => ContainerState::Exited(Exit {
             started_at: when::parse(&state.started_at),
             finished_at: when::parse(&state.finished_at),
-            exit_code: i32::try_from(state.exit_code).unwrap_or(i32::MAX),
+            code: Some(i32::try_from(state.exit_code).unwrap_or(i32::MAX)),
             oom_killed: state.oom_killed,
             error: state.error.clone(),
             by_itself: false,
-        },
-        word => SeenState::Other(word.to_owned()),
+        }),
+        "dead" => ContainerState::Dead,
+        word => ContainerState::Transitional(word.to_owned()),
     }
 }
 
-/// Builds a `SeenContainer` from an inspect response. Fails if the labels do not identify a task.
-pub fn container(inspected: &Inspected) -> Result<SeenContainer, LabelError> {
+/// Builds a `Container` from an inspect response. Fails if the labels do not identify a task.
+pub fn container(inspected: &Inspected) -> Result<Container, LabelError> {
     let none = HashMap::new();
     let labels = inspected.config.labels.as_ref().unwrap_or(&none);
     let seen = identify(&inspected.id, &inspected.name, labels, state(&inspected.state))?;
-    Ok(SeenContainer { volumes: volumes(inspected), ..seen })
+    Ok(Container { volumes: volumes(inspected), ..seen })
 }
 
 /// The container's volumes: container path to Docker volume name.
@@ -283,27 +284,28 @@ mod tests {
     fn states() {
         let at = Some(Wall(1_714_558_272_000));
         for (text, expect) in [
-            (r#"{"Status":"created","StartedAt":"0001-01-01T00:00:00Z"}"#, SeenState::Created),
+            (r#"{"Status":"created","StartedAt":"0001-01-01T00:00:00Z"}"#, ContainerState::Created),
             (
                 r#"{"Status":"running","StartedAt":"2024-05-01T10:11:12Z","Pid":42}"#,
-                SeenState::Running { started_at: Wall(1_714_558_272_000), pid: 42 },
+                ContainerState::Running { started_at: Wall(1_714_558_272_000), pid: 42 },
             ),
             (
                 r#"{"Status":"exited","StartedAt":"2024-05-01T10:11:12Z","FinishedAt":"2024-05-01T10:11:12Z",
                    "ExitCode":137,"OOMKilled":true,"Error":"x"}"#,
-                SeenState::Exited {
+                ContainerState::Exited(Exit {
                     started_at: at,
                     finished_at: at,
-                    exit_code: 137,
+                    code: Some(137),
                     oom_killed: true,
                     error: "x".to_owned(),
                     by_itself: false,
-                },
+                }),
             ),
-            (r#"{"Status":"paused"}"#, SeenState::Other("paused".to_owned())),
-            (r#"{"Status":"napping"}"#, SeenState::Other("napping".to_owned())),
-            (r#"{}"#, SeenState::Other(String::new())),
-            (r#"{"Status":"running"}"#, SeenState::Other("running since ``".to_owned())),
+            (r#"{"Status":"dead"}"#, ContainerState::Dead),
+            (r#"{"Status":"paused"}"#, ContainerState::Transitional("paused".to_owned())),
+            (r#"{"Status":"napping"}"#, ContainerState::Transitional("napping".to_owned())),
+            (r#"{}"#, ContainerState::Transitional(String::new())),
+            (r#"{"Status":"running"}"#, ContainerState::Transitional("running since ``".to_owned())),
         ] {
             assert_eq!(container(&inspected(text, OURS)).unwrap().state, expect, "{text}");
         }

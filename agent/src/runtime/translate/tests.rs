@@ -175,7 +175,7 @@ fn our_labels_win() {
 fn labels_read_back_as_the_task() {
     let request = request(spec());
     let made = create_body(&request, &Facts::default()).unwrap().labels.unwrap();
-    let seen = seen::identify("id", "/n", &made, super::super::SeenState::Created).unwrap();
+    let seen = seen::identify("id", "/n", &made, super::super::ContainerState::Created).unwrap();
     let a = &request.assignment;
     assert_eq!((seen.task, seen.slot, seen.generation), (a.task, a.slot, a.generation));
     assert_eq!((seen.service, seen.spec_hash), (a.service.clone(), a.spec_hash.clone()));
