@@ -87,17 +87,15 @@ pub struct TaskRequirements {
 impl TaskRequirements {
     /// Of a service, to be asked of any node as State is now.
     pub fn of(state: &State, service: &Service) -> TaskRequirements {
-        TaskRequirements::with(state, service, || count(service, state.tasks_of(&service.key)))
+        TaskRequirements::with(service, || count(service, state.tasks_of(&service.key)))
     }
 
     /// Of a service, to be asked of this node only.
     pub fn on(state: &State, service: &Service, node: NodeId) -> TaskRequirements {
-        TaskRequirements::with(state, service, || {
-            count(service, state.tasks_on(node).filter(|t| t.service == service.key))
-        })
+        TaskRequirements::with(service, || count(service, state.tasks_on(node).filter(|t| t.service == service.key)))
     }
 
-    fn with(state: &State, service: &Service, present: impl FnOnce() -> BTreeMap<NodeId, u32>) -> TaskRequirements {
+    fn with(service: &Service, present: impl FnOnce() -> BTreeMap<NodeId, u32>) -> TaskRequirements {
         let present = if service.spec.placement.max_per_node > 0 { present() } else { BTreeMap::new() };
         let mounts = service.spec.container.mounts.iter();
         let volumes = mounts.filter_map(|mount| match &mount.source {
