@@ -1,4 +1,4 @@
-//! The vocabulary of the Raft log. A new variant or field raises `State.version` before it may be proposed.
+//! The commands in the Raft log. A new variant or field may be proposed only after `State.version` is raised.
 
 use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, RequestId, ServerId, ServiceKey, TaskId};
 use proto::identity::Subject;
@@ -22,9 +22,9 @@ pub struct Stamped {
     pub at: Time,
     /// Wall time, for display and expiry.
     pub wall: Wall,
-    /// Who asked; resending under the same id is answered with the first outcome.
+    /// The client's request id. A retry with the same id gets the first outcome.
     pub request: Option<RequestId>,
-    /// For whom, if it is to be in the audit: the record is made where the change is.
+    /// The caller, if the command is to be audited. The audit record is written atomically with the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Asker>,
     pub command: Command,
@@ -36,7 +36,7 @@ pub struct Stamped {
 pub enum Command {
     /// The first command of a cluster.
     Bootstrap {
-        /// Its id, drawn by the first server.
+        /// A random id chosen by the first server.
         cluster: ClusterId,
         ranges: Ranges,
     },
@@ -44,126 +44,155 @@ pub enum Command {
     PutBlob {
         digest: BlobDigest,
         kind: BlobKind,
-        /// Its bytes; a secret's are sealed.
+        /// Plaintext for a config, ciphertext for a secret.
         content: Content,
     },
     /// Creates or changes a project.
     PutProject {
         spec: Box<ProjectSpec>,
-        /// Refuse unless this is the present release.
+        /// Optimistic locking: reject unless this is the current release.
         expected_release: Option<u64>,
         /// Remove services that the spec does not name.
         prune: bool,
     },
-    /// Removes a project.
     DeleteProject {
         project: ProjectName,
-        /// Its named volumes too.
+        /// Also remove the project's volumes.
         volumes: bool,
     },
-    /// Removes a service.
-    DeleteService { service: ServiceKey },
+    DeleteService {
+        service: ServiceKey,
+    },
     /// Sets the number of replicas.
-    ScaleService { service: ServiceKey, replicas: u32 },
-    /// Every server knows a newer version of State: what needs it may be proposed from now on.
-    RaiseVersion { to: u32 },
-    /// A service's rollout is paused, goes on, or is undone.
-    SteerRollout { service: ServiceKey, how: Steer },
-    /// A node came, or came back with another fingerprint.
+    ScaleService {
+        service: ServiceKey,
+        replicas: u32,
+    },
+    /// Raises the State version once all servers support it, enabling the commands that need it.
+    RaiseVersion {
+        to: u32,
+    },
+    /// Pauses, resumes or undoes a service's rollout.
+    SteerRollout {
+        service: ServiceKey,
+        how: Steer,
+    },
+    /// Registers a new node, or updates the details of a known one.
     RegisterNode {
-        /// What it says of itself.
         info: NodeInfo,
     },
-    /// What a node says of its tasks.
-    ReportStatuses { node: NodeId, reports: Vec<(TaskId, TaskStatus)> },
-    /// What a running task's container was made from: its service's image from now on, if that was not settled.
+    /// Task statuses reported by a node's agent.
+    ReportStatuses {
+        node: NodeId,
+        reports: Vec<(TaskId, TaskStatus)>,
+    },
+    /// Pins a service's image to the one that a running task uses, unless it is already pinned.
     SettleImage {
         task: TaskId,
         /// Docker's id of the image.
         id: String,
-        /// Its digest in its registry, empty when it did not come from there.
+        /// The registry digest; empty for an image that was not pulled.
         digest: String,
     },
-    /// What a node says of itself.
-    ReportConditions { node: NodeId, conditions: NodeConditions },
-    /// What reconcile decided.
-    ApplyPlan { plan: Plan },
-    /// The cluster's authority, once.
+    /// Node conditions reported by its agent.
+    ReportConditions {
+        node: NodeId,
+        conditions: NodeConditions,
+    },
+    /// Applies a plan computed by `reconcile`.
+    ApplyPlan {
+        plan: Plan,
+    },
+    /// Stores the cluster's CA, which the leader generates. Accepted only once.
     FoundAuthority {
-        /// Made by the leader.
         authority: Authority,
     },
-    /// A join token.
     PutToken {
-        /// Without its secret.
+        /// A join token, with only the hash of its secret.
         token: Token,
     },
-    /// A join token is forgotten.
-    RevokeToken { id: u64 },
-    /// Somebody joins by a token.
+    /// Deletes a join token.
+    RevokeToken {
+        id: u64,
+    },
+    /// Enrols an agent, operator or server with a join token.
     Enrol {
         token: u64,
-        /// SHA-256 of the secret that was shown.
+        /// SHA-256 of the token secret that the caller presented.
         hash: String,
         who: Enrolling,
-        /// The public key; that its owner has the private one was proved at the door.
+        /// The public key. The enrolment service has verified that the caller holds the private key.
         #[serde(with = "as_bytes")]
         key: Vec<u8>,
     },
-    /// An agent or operator is forgotten.
-    RevokeIdentity { subject: Subject },
-    /// Something that changes nothing and is kept in the audit.
-    NoteAccess { note: AuditNote },
-    /// What a server says of itself.
-    PutServer { info: ServerInfo },
-    /// A server was chosen to vote: who does is in the log's own records, that somebody chose is here.
-    PromoteServer { id: ServerId },
+    /// Revokes the identity of an agent or operator.
+    RevokeIdentity {
+        subject: Subject,
+    },
+    /// Only writes an audit record, for a secret access or a denied call.
+    NoteAccess {
+        note: AuditNote,
+    },
+    /// Records a server's announced addresses, version and key ids.
+    PutServer {
+        info: ServerInfo,
+    },
+    /// Records that an operator promoted a server. The voter set itself is Raft membership, not State.
+    PromoteServer {
+        id: ServerId,
+    },
     /// A server is removed for good.
-    RemoveServer { id: ServerId },
-    /// Another sealing key is to take the place of the one in use; or, before all servers have it, of the one that was to.
-    BeginKeyRotation { to: String },
-    /// Every server has the new key: what is sealed from now on is sealed with it.
+    RemoveServer {
+        id: ServerId,
+    },
+    /// Starts a sealing key rotation to key `to`, or changes its target while the new key is not yet in use.
+    BeginKeyRotation {
+        to: String,
+    },
+    /// Switches encryption to the new sealing key, once every server has it.
     UseNewKey {
         to: String,
-        /// What digests of secrets are made with, sealed with it.
+        /// The key for secrets' digests, encrypted with the new sealing key.
         digest_key: Content,
     },
-    /// Something is sealed with the new key instead of the old one.
+    /// Replaces one ciphertext with its re-encryption under the new key.
     Reseal {
         part: SealedPart,
-        /// The key that it is to be sealed with now; otherwise nothing happens.
+        /// The old key. The command does nothing unless the part is still encrypted with it.
         from: String,
         /// The same content, sealed with the new key.
         content: Content,
     },
-    /// Nothing is sealed with the old key any more.
+    /// Ends the rotation and retires the old key, once nothing is encrypted with it.
     FinishKeyRotation {
-        /// The key that took its place.
+        /// The id of the new key.
         to: String,
     },
     /// An operator labels a node.
     LabelNode {
         node: NodeId,
-        /// Labels that it gets, or that get another value.
+        /// Labels to add or overwrite.
         set: BTreeMap<String, String>,
-        /// Keys of labels that it loses.
+        /// Keys of the labels to remove.
         remove: BTreeSet<String>,
-        /// Refuse unless this revision was the last that changed an operator's label of it.
+        /// Optimistic locking: reject unless the node's operator labels last changed at this revision.
         expected: Option<Revision>,
     },
-    /// An operator removes a node that is lost, or holds nothing.
-    RemoveNode { node: NodeId },
+    /// Removes a node that is down or has no tasks.
+    RemoveNode {
+        node: NodeId,
+    },
 }
 
-/// Who joins.
+/// The kind of identity being enrolled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Enrolling {
-    /// A node, under the id it drew.
+    /// An agent, with the node id it generated.
     Agent(NodeId),
-    /// An operator, under the token's name.
+    /// An operator, whose name comes from the token.
     Operator,
-    /// A server, under the id it drew.
+    /// A server, with the id it generated.
     Server(ServerId),
 }
 
@@ -176,9 +205,9 @@ impl Command {
         Command::ReportStatuses { node, reports }
     }
 
-    /// The State version from which on this command may be proposed.
+    /// The minimum State version that supports this command.
     ///
-    /// By content: what an earlier version wrote is applied as it was then.
+    /// It depends on the content, so that commands written by older versions still replay as they did.
     pub fn version(&self) -> u32 {
         match self {
             Command::RaiseVersion { to } => *to,
@@ -223,13 +252,13 @@ impl Command {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Steer {
-    /// No further slot begins.
+    /// Stop updating further slots.
     Pause,
-    /// It goes on; failures so far are forgiven.
+    /// Continue, and reset the failure count.
     Resume,
-    /// The service gets the spec of an earlier release again, as a release of its own.
+    /// Restore the service's spec from an earlier release, as a new release.
     Undo {
-        /// Which; `None`: the last one in which the service was another.
+        /// The release to restore; `None` picks the latest in which the service's spec was different.
         to: Option<u64>,
     },
 }

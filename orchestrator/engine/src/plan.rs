@@ -1,4 +1,4 @@
-//! What reconcile proposes: changes without choices, each with what it relied on and why.
+//! The output of `reconcile`: fully specified changes, each with its preconditions and its reason.
 
 use proto::assignment::Verdict;
 use proto::id::{BlobDigest, NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
@@ -20,7 +20,7 @@ pub struct Plan {
     pub base: Revision,
     /// In the order they are to be made.
     pub changes: Vec<Planned>,
-    /// Wanted but not possible now; for the reader, not for the log.
+    /// Unschedulable slots. For diagnostics only; not written to the Raft log.
     #[serde(skip)]
     pub unplaced: Vec<Unplaced>,
 }
@@ -29,7 +29,7 @@ pub struct Plan {
 #[serde(deny_unknown_fields)]
 pub struct Planned {
     pub change: Change,
-    /// What it relied on: it is rejected if any of these moved.
+    /// Preconditions: the change is rejected if any of these objects was modified since.
     pub requires: Vec<Requires>,
     pub reason: Reason,
 }
@@ -38,18 +38,23 @@ pub struct Planned {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
-    /// Makes a task.
-    CreateTask { service: ServiceKey, slot: Slot, node: NodeId },
-    /// Makes a task that is prepared and does not start: its predecessor still runs.
+    CreateTask {
+        service: ServiceKey,
+        slot: Slot,
+        node: NodeId,
+    },
+    /// Creates a task that pulls its image but does not start, because its predecessor still runs.
     PrepareTask {
         service: ServiceKey,
         slot: Slot,
         node: NodeId,
-        /// The task whose place it takes.
+        /// The task to be replaced.
         succeeds: TaskId,
     },
     /// A prepared task starts.
-    RunTask { task: TaskId },
+    RunTask {
+        task: TaskId,
+    },
     /// Asks a task to stop. It leaves State when its stop is confirmed.
     StopTask {
         task: TaskId,
@@ -61,41 +66,66 @@ pub enum Change {
     FailSlot {
         service: ServiceKey,
         slot: Slot,
-        /// The task, unless no node could hold one.
+        /// The failed task; `None` if the slot was unschedulable.
         task: Option<TaskId>,
-        /// What went wrong, in words.
         cause: String,
     },
-    /// It is a slot's turn and no node can hold its new task: the time it waits counts from here.
-    HoldSlot { service: ServiceKey, slot: Slot },
-    /// Every service that a release changed becomes what it was before, as a release of its own.
+    /// Records that a slot is due for an update but unschedulable, which starts its deadline.
+    HoldSlot {
+        service: ServiceKey,
+        slot: Slot,
+    },
+    /// Restores every service that the failed release changed, as a new release.
     RollBack {
         /// The service whose rollout failed.
         service: ServiceKey,
     },
     /// A rollout waits for an operator.
-    PauseRollout { service: ServiceKey },
-    /// A rollout failed, and nothing is gone back to.
-    FailRollout { service: ServiceKey },
+    PauseRollout {
+        service: ServiceKey,
+    },
+    /// Marks a rollout as failed without rolling back.
+    FailRollout {
+        service: ServiceKey,
+    },
     /// A rollout is over.
-    FinishRollout { service: ServiceKey },
-    /// A dependency's gate is open from now on.
-    LatchGate { service: ServiceKey, dependency: ServiceName },
+    FinishRollout {
+        service: ServiceKey,
+    },
+    /// Records that a `depends_on` condition was met. It is not checked again in this generation.
+    LatchGate {
+        service: ServiceKey,
+        dependency: ServiceName,
+    },
     /// A node is lost.
-    MarkDown { node: NodeId },
-    /// A node is heard again.
-    MarkUp { node: NodeId },
+    MarkDown {
+        node: NodeId,
+    },
+    /// A lost node sends heartbeats again.
+    MarkUp {
+        node: NodeId,
+    },
     /// A service whose last task has gone leaves State.
-    ForgetService { service: ServiceKey },
+    ForgetService {
+        service: ServiceKey,
+    },
     /// A project whose last service has gone leaves State.
-    ForgetProject { project: ProjectName },
+    ForgetProject {
+        project: ProjectName,
+    },
     /// A volume is to be removed by its node.
-    RemoveVolume { volume: VolumeKey },
+    RemoveVolume {
+        volume: VolumeKey,
+    },
     /// A removed volume leaves State.
-    ForgetVolume { volume: VolumeKey },
-    /// Content nobody refers to leaves State.
-    ForgetBlob { digest: BlobDigest },
-    /// What to do with a container of ours that no set mentions.
+    ForgetVolume {
+        volume: VolumeKey,
+    },
+    /// Deletes an unreferenced config or secret.
+    ForgetBlob {
+        digest: BlobDigest,
+    },
+    /// Decides what to do with an orphan: a container with Wherry's labels that is not assigned to the node.
     JudgeStranger {
         node: NodeId,
         /// Its Docker id.
@@ -108,13 +138,13 @@ pub enum Change {
 /// Why no node took a task: how many nodes each filter refused, with one example each.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Unplaceable {
-    /// Nodes asked.
+    /// The number of nodes considered.
     pub nodes: u32,
-    /// Filter's word: how many nodes it refused, and the first refusal in words.
+    /// By filter name: the number of rejected nodes, and the first rejection's text.
     pub refusals: BTreeMap<String, (u32, String)>,
-    /// Host name of the only node that was asked, because the slot is its own.
+    /// The hostname, if the slot is tied to a single node.
     pub only: Option<String>,
-    /// That is because its data are there.
+    /// The slot is tied to that node by its volumes, not by being global.
     pub has_data: bool,
 }
 
@@ -142,17 +172,13 @@ impl fmt::Display for Unplaceable {
     }
 }
 
-/// What a change relied on.
+/// A precondition of a change: the object was last modified at the given revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Requires {
-    /// The service as of that revision.
     Service(ServiceKey, Revision),
-    /// The task as of that revision.
     Task(TaskId, Revision),
-    /// The node as of that revision.
     Node(NodeId, Revision),
-    /// The project as of that revision.
     Project(ProjectName, Revision),
 }
 
@@ -161,12 +187,10 @@ pub enum Requires {
 pub struct Unplaced {
     pub service: ServiceKey,
     pub slot: Slot,
-    /// Why no node took it.
     pub why: Unplaceable,
 }
 
 impl Plan {
-    /// Nothing to do.
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }

@@ -9,7 +9,6 @@ use super::model::StopFirst;
 use super::state::versions::{FIRST_VERSION, HOST_PATHS, SLOT_VOLUMES};
 use super::words::span;
 
-/// Why a change is planned.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
@@ -19,26 +18,29 @@ pub enum Reason {
     SpecChanged,
     /// The container's spec changed; the old one must stop first.
     SpecChangedStopFirst,
-    /// The container's spec changed; it is prepared while the old one still runs, which stops first.
-    Prepares { because: StopFirst },
-    /// What it takes the place of has stopped.
+    /// The spec changed; the new task pulls its image while the old one runs, and starts after that one stops.
+    Prepares {
+        because: StopFirst,
+    },
+    /// The task being replaced has stopped.
     PredecessorStopped,
     /// A task of the new spec failed.
     NewTaskFailed,
     /// A task of the new spec was started and did not get ready.
     NotReadyInTime {
-        /// Within so many milliseconds.
         ms: u64,
     },
     /// No node could hold a task of the new spec.
     NotPlacedInTime {
-        /// For so many milliseconds.
         ms: u64,
     },
-    /// It is the slot's turn, and no node can hold its task now.
+    /// The slot is due for an update, but its new task is unschedulable.
     NoNodeNow,
-    /// More slots failed than may.
-    TooManyFailed { failed: u32, allowed: u32 },
+    /// More slots failed than `max_failure_ratio` allows.
+    TooManyFailed {
+        failed: u32,
+        allowed: u32,
+    },
     /// Those slots that did not fail are done.
     OthersDone,
     /// Every slot is done.
@@ -49,54 +51,59 @@ pub enum Reason {
         without_node: u32,
     },
     /// Its successor is ready.
-    Superseded { by: TaskId },
+    Superseded {
+        by: TaskId,
+    },
     /// Its spec was replaced by a later one before it became ready.
     NeverReady,
     /// Fewer replicas are wanted.
     ScaledDown {
-        /// How many are wanted.
         replicas: u32,
     },
-    /// A global service's task is where none of its slot may be.
+    /// A global service's task is on an ineligible node, or in another node's slot.
     Misplaced {
-        /// Why not, in words.
         because: String,
     },
-    /// Its service goes.
     ServiceRemoved,
-    /// Its project goes.
     ProjectDeleted,
-    /// Its node is lost.
-    NodeLost { node: NodeId },
+    NodeLost {
+        node: NodeId,
+    },
     /// The lost node came back before the replacement was ready.
-    NodeCameBack { node: NodeId },
-    /// It kept failing where it was.
+    NodeCameBack {
+        node: NodeId,
+    },
+    /// The task failed repeatedly on its node.
     KeptFailing {
         /// Failures in a row.
         failures: u32,
     },
     /// The node was silent for longer than its lease.
     LeaseExpired,
-    /// The node is heard again.
+    /// A lost node sends heartbeats again.
     HeardAgain,
     /// A dependency's condition is met.
-    DependencyMet { dependency: ServiceName, condition: DependencyCondition },
-    /// A dependency is not there and need not be.
-    DependencyAbsent { dependency: ServiceName },
-    /// The last task of what is to go has gone.
+    DependencyMet {
+        dependency: ServiceName,
+        condition: DependencyCondition,
+    },
+    /// An optional dependency does not exist.
+    DependencyAbsent {
+        dependency: ServiceName,
+    },
+    /// The last task of a service or project being deleted has stopped.
     NothingLeft,
     /// Nothing refers to it any more.
     Unreferenced,
-    /// A container carries the number of a task whose stop was confirmed before.
+    /// An orphaned container belongs to a task that was already confirmed stopped.
     StoppedBefore,
-    /// A container carries the number of a task this State never made: kept until an operator decides.
+    /// An orphaned container has a task id that State does not account for; it is kept for an operator to decide.
     NeverMade,
-    /// The container it was about is gone.
     ContainerGone,
 }
 
 impl Reason {
-    /// The State version that knows it.
+    /// The minimum State version that supports this reason.
     pub fn version(&self) -> u32 {
         match self {
             Reason::Prepares { because: StopFirst::SlotVolume { .. } } => SLOT_VOLUMES,

@@ -1,6 +1,6 @@
-//! What was refused to callers who are known, on its way into the audit: so many for each and a minute, the rest is counted.
+//! Writes denied calls to the audit log, rate-limited per caller and minute; the excess is only counted.
 //!
-//! Strangers are never noted here: they could fill the log. Fed by the gate and the doors; `keep` runs beside them.
+//! Anonymous callers are never recorded: they could fill the log. Fed by `Gate` and the handlers; drained by `keep`.
 
 use proto::limits::AUDIT_REFUSALS_PER_MINUTE;
 use std::collections::BTreeMap;
@@ -13,18 +13,18 @@ use crate::engine::Command;
 use crate::engine::model::{Asker, AuditNote};
 use crate::raft::{Clock, RaftHandle};
 
-/// Refusals that may wait for the log; those beyond are counted only.
+/// Capacity of the queue of denied calls; any overflow is only counted.
 const WAITING: usize = 64;
 const MINUTE_MS: u64 = 60_000;
 
-/// Where refusals are put. Cheap to clone.
+/// Sending end of the queue of denied calls. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Refusals {
     sender: mpsc::Sender<(Asker, AuditNote)>,
     dropped: Arc<AtomicU64>,
 }
 
-/// Where `keep` takes them from.
+/// Receiving end of the queue of denied calls, read by `keep`.
 #[derive(Debug)]
 pub struct Noted {
     receiver: mpsc::Receiver<(Asker, AuditNote)>,
@@ -47,7 +47,7 @@ impl Refusals {
     }
 }
 
-/// Puts refusals into the log as long as the server runs.
+/// Proposes queued denials as audit records until the server stops.
 pub async fn keep(mut noted: Noted, raft: RaftHandle, clock: Arc<dyn Clock>, stop: CancellationToken) {
     let mut pace = Pace::default();
     loop {
@@ -66,7 +66,7 @@ pub async fn keep(mut noted: Noted, raft: RaftHandle, clock: Arc<dyn Clock>, sto
     }
 }
 
-/// How many refusals of whom were noted within the present minute of each.
+/// Per-caller count of the denials recorded in the current one-minute window.
 #[derive(Debug, Default)]
 struct Pace(BTreeMap<String, Minute>);
 
@@ -80,7 +80,7 @@ struct Minute {
 // === impl Pace ===
 
 impl Pace {
-    /// May another one be kept? Then how many were left out before it.
+    /// Returns `None` if the caller is over the limit, else the number of denials skipped since the last recorded one.
     fn take(&mut self, who: &str, now_ms: u64) -> Option<u64> {
         self.0.retain(|_, minute| minute.left_out > 0 || now_ms < minute.since_ms + MINUTE_MS);
         let fresh = Minute { since_ms: now_ms, taken: 0, left_out: 0 };
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(pace.take("operator/vera", 60_999), None);
         assert_eq!(pace.take("operator/vera", 61_000), Some(50 - u64::from(AUDIT_REFUSALS_PER_MINUTE) + 1));
         assert_eq!(pace.take("operator/vera", 61_001), Some(0));
-        // Who is quiet is forgotten, unless something of it is still to be told.
+        // An idle caller is dropped, unless it has skipped denials still to report.
         pace.take("agent/1", 500_000);
         assert_eq!(pace.0.keys().collect::<Vec<_>>(), ["agent/1", "operator/dan"]);
     }

@@ -1,6 +1,6 @@
-//! The agents' door: sessions, assignment sets, endpoint tables, status batches.
+//! The agent API (gRPC service `Agents`): sessions, assignment sets, endpoint tables, status batches.
 //!
-//! Never decides and never writes State but by proposing. Does not know the operators' door.
+//! Makes no scheduling decisions and changes State only through Raft. Independent of the operator API.
 
 pub mod delivery_state;
 mod session;
@@ -36,7 +36,6 @@ use sessions::Sessions;
 /// Messages that may wait for a slow agent.
 const MESSAGES_WAITING: usize = 64;
 
-/// The agents' door.
 #[derive(Debug, Clone)]
 pub struct Dispatcher {
     inner: Arc<Inner>,
@@ -47,7 +46,7 @@ struct Inner {
     raft: RaftHandle,
     state: watch::Receiver<Arc<State>>,
     tables: watch::Receiver<Arc<EndpointTable>>,
-    /// Where servers are.
+    /// The server addresses to advertise to agents.
     servers: watch::Receiver<Vec<String>>,
     leases: mpsc::UnboundedSender<LeaseEvent>,
     switchboard: Switchboard,
@@ -59,19 +58,19 @@ struct Inner {
 
 type SharedSessions = Arc<Mutex<Sessions<Line>>>;
 
-/// What reaches a session's tasks.
+/// Handles for signalling a session's tokio tasks.
 #[derive(Debug, Clone, Default)]
 struct Line {
-    /// Ends it.
+    /// Cancel to end the session.
     fence: CancellationToken,
-    /// Its assignment set may have moved, or is to be told again.
+    /// Notified when the node's assignment set may have changed or must be resent.
     news: Arc<Notify>,
 }
 
 // === impl Dispatcher ===
 
 impl Dispatcher {
-    /// Opens the door. A task projects the endpoint table once per published State, for all sessions.
+    /// Also spawns a task that computes the endpoint table once per State change, for all sessions.
     pub fn new(
         raft: RaftHandle,
         leases: mpsc::UnboundedSender<LeaseEvent>,
@@ -103,12 +102,12 @@ impl Dispatcher {
     }
 }
 
-/// Where servers listen for agents; one that only answers on this host has no such place.
+/// The addresses on which servers listen for agents. Servers with only unix sockets are omitted.
 fn addresses(state: &State) -> Vec<String> {
     state.servers().map(|server| server.info.peers.clone()).filter(|address| !address.is_empty()).collect()
 }
 
-/// What all sessions send alike, worked out once; and who has to look at its own set.
+/// On each State change, updates the shared endpoint table and server list, and wakes the affected nodes' sessions.
 async fn project(
     mut seen: Arc<State>,
     mut states: watch::Receiver<Arc<State>>,
@@ -146,7 +145,7 @@ impl Inner {
         locked(&self.sessions)
     }
 
-    /// A session for the node, later than all before; an earlier one of the node is fenced off.
+    /// Starts a session with a higher id than any before, and cancels the node's previous session.
     fn begin_session(&self, node: NodeId) -> (SessionId, Line) {
         let line = Line::default();
         let (session, earlier) = self.sessions().begin(node, self.clock.wall(), line.clone());
@@ -156,7 +155,7 @@ impl Inner {
         (session, line)
     }
 
-    /// Puts it into the audit that a secret goes to a node. It is not given before that is on disk.
+    /// Audits that a node fetches a secret. The secret is sent only after this record is committed.
     async fn note_secret(&self, call: &CallContext, task: &Task, file: &FileMount) -> Result<(), Status> {
         let service = &task.service;
         let detail = format!("to node {} for {}.{}", task.node, service.service, task.slot.0);
@@ -174,8 +173,7 @@ impl Inner {
         }
     }
 
-    /// A content as it is now: a secret may have been sealed with another key since it was looked for, and what is read here
-    /// may be once more before it is opened.
+    /// Decrypts a blob from the latest State. Retries once, because a key rotation may re-encrypt it concurrently.
     fn unsealed(&self, digest: &BlobDigest) -> Result<Zeroizing<Vec<u8>>, Status> {
         let read = || {
             let blob = self.state.borrow().blob(digest).cloned();
@@ -259,10 +257,10 @@ impl Agents for Dispatcher {
         let Some(reader) = self.inner.switchboard.answer(first.stream, from) else {
             return Ok(Response::new(v1::PushLogResponse {}));
         };
-        // An agent of an earlier release does not say that it is done: then the end of its stream does.
+        // Older agents send no `complete` message; for them the end of the stream marks completion.
         let says_complete = first.opened_at_unix_ms > 0;
         let mut next = Some(first);
-        // Whoever reads takes it for cut when the sender goes without a last word, as it does when the connection breaks.
+        // If `reader` is dropped without a final message, the receiving side treats the log as interrupted.
         while let Some(push) = next {
             let pushed = match push.chunk {
                 Some(chunk) => Pushed::Chunk(chunk),
@@ -282,7 +280,7 @@ impl Agents for Dispatcher {
     }
 }
 
-/// The first task of a node that mounts a content, and as what.
+/// The first task on the node that mounts the blob, and its mount.
 fn mounted(state: &State, node: NodeId, digest: &BlobDigest) -> Option<(Arc<Task>, FileMount)> {
     state.tasks_on(node).find_map(|task| {
         let file = task.container.files.iter().find(|f| f.digest == *digest)?;

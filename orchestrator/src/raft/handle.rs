@@ -1,4 +1,4 @@
-//! What the other rooms hold: propose, watch State and leadership, read, change members, shut down.
+//! `RaftHandle`, the interface to Raft: propose, watch State and leadership, read, change members, shut down.
 //!
 //! Never decides what to propose. Opened by `opening`; clones share one log.
 
@@ -39,10 +39,10 @@ use crate::engine::{Command, FIRST_RELEASE, Outcome, Rejection, STATE_VERSION, S
 
 /// Bytes that an entry needs beside its commands.
 const ENTRY_OVERHEAD_BYTES: usize = 1024;
-/// How long files may take to be closed.
+/// How long shutdown waits for the files to be closed.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// This server's part in the log. Cheap to clone.
+/// A handle to this server's Raft node. Cheap to clone.
 #[derive(Clone)]
 pub struct RaftHandle(pub(super) Arc<Inner>);
 
@@ -72,7 +72,7 @@ pub(super) struct Inner {
     pub(super) open: Mutex<Option<Open>>,
 }
 
-/// What is closed by `shutdown`.
+/// The tasks and files that `shutdown` closes.
 #[derive(Debug)]
 pub(super) struct Open {
     pub(super) proposer: JoinHandle<()>,
@@ -84,37 +84,34 @@ pub(super) struct Open {
     pub(super) closed: oneshot::Receiver<()>,
 }
 
-/// How the log is doing. Indexes count entries, not commands.
+/// A point-in-time view of this Raft node. Indexes count log entries, not commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftMetrics {
     pub id: ServerId,
-    /// The newest term it knows of.
     pub term: u64,
-    /// Who leads; this server itself too.
+    /// The current leader, which may be this server.
     pub leader: Option<Peer>,
     /// All members, voters and learners.
     pub members: Vec<Peer>,
     pub voters: BTreeSet<ServerId>,
     /// The last entry on disk.
     pub last_log: Option<u64>,
-    /// The last entry applied.
     pub applied: Option<u64>,
     /// The last entry in a snapshot.
     pub snapshot: Option<u64>,
-    /// The last entry cut off.
+    /// The last entry removed by log compaction.
     pub purged: Option<u64>,
     /// For a leader: milliseconds since a majority last answered.
     pub quorum_ack_age_ms: Option<u64>,
-    /// Commands that were passed on to a leader, and answered by it.
+    /// The number of commands forwarded to a leader and answered.
     pub passed_on: u64,
-    /// How long the disk takes.
     pub sync: SyncLatency,
 }
 
-// === Its cluster, its end ===
+// === Bootstrap and shutdown ===
 
 impl RaftHandle {
-    /// Makes this server a cluster of its own, reachable at `address`; once in the life of a cluster.
+    /// Initializes a new cluster with this server, reachable at `address`, as its only voter.
     pub async fn bootstrap(&self, address: &str) -> Result<(), RaftError> {
         let alone = BTreeMap::from([(self.0.id.0, BasicNode::new(address))]);
         match self.0.raft.initialize(alone).await {
@@ -124,12 +121,11 @@ impl RaftHandle {
         }
     }
 
-    /// Whether this server belongs to a cluster already.
     pub async fn is_bootstrapped(&self) -> Result<bool, RaftError> {
         self.0.raft.is_initialized().await.map_err(|e| RaftError::Fatal { cause: e.to_string() })
     }
 
-    /// Whether this server is the only voter: it leads without asking anybody.
+    /// Whether this server is the only voter.
     pub async fn is_alone(&self) -> Result<bool, RaftError> {
         is_alone(&self.0.raft, self.0.id).await
     }
@@ -140,7 +136,7 @@ impl RaftHandle {
         open.proposer.abort();
         open.passing.abort();
         self.0.raft.shutdown().await.map_err(|e| RaftError::Fatal { cause: e.to_string() })?;
-        // These two were cancelled, the others end with openraft: so nobody is left in the belief that this one leads.
+        // Two tasks were aborted above, the rest end with openraft. Await all, so none still reports leadership.
         for task in [open.proposer, open.passing, open.leadership, open.log_compaction, open.pre_vote] {
             let _ = task.await;
         }
@@ -149,12 +145,12 @@ impl RaftHandle {
         finished.map_err(|e| RaftError::Fatal { cause: e.to_string() })
     }
 
-    /// Returns once the core has taken a question, which it does not while it waits for the disk; false when it ended.
+    /// Liveness probe of the Raft core: blocks while the core waits for the disk, and returns false if it has stopped.
     pub async fn answers(&self) -> bool {
         self.0.raft.with_raft_state(|_| ()).await.is_ok()
     }
 
-    /// Resolves when the log cannot go on, with the reason. The process is then expected to end: nothing is retried.
+    /// Resolves with the cause when Raft stops. Nothing is retried; the process is expected to exit.
     pub async fn lost(&self) -> RaftError {
         let mut metrics = self.0.raft.metrics();
         let core_stopped = async {
@@ -175,7 +171,7 @@ impl RaftHandle {
     }
 }
 
-/// Asked of the core: metrics follow it a moment later.
+/// Whether `id` is the only voter. Queries the Raft core, because metrics lag behind it.
 pub(super) async fn is_alone(raft: &Raft, id: ServerId) -> Result<bool, RaftError> {
     let alone = raft.with_raft_state(move |s| s.membership_state.effective().voter_ids().eq([id.0])).await;
     alone.map_err(|e| RaftError::Fatal { cause: e.to_string() })
@@ -188,7 +184,7 @@ impl RaftHandle {
         self.0.id
     }
 
-    /// Puts a command into the log and waits until it is applied here. The outcome is the engine's.
+    /// Proposes a command and returns the engine's outcome once it is applied on this server.
     pub async fn propose(&self, request: Option<RequestId>, command: Command) -> Result<Applied, ProposeError> {
         self.put(Proposed { request, by: None, command }).await
     }
@@ -214,16 +210,15 @@ impl RaftHandle {
         }
     }
 
-    /// A command as it goes into the log, and the State version that it needs; or what it is answered with instead.
+    /// Encodes a command and returns it with the State version it needs. `Err` is the response to give instead.
     ///
-    /// What not every server understands yet has the engine's refusal before it gets there: a server of before would stop
-    /// at it.
+    /// A command too new for the current State version is rejected here: in the log it would stop older servers.
     fn encoded(&self, proposed: &Proposed) -> Result<(u32, Encoded), Result<Applied, ProposeError>> {
         let (present, revision) = {
             let state = self.0.state.borrow();
             (state.version(), state.revision())
         };
-        // What a command needs is looked for in all of it: not where everything is allowed.
+        // `version()` walks the whole command, so skip it when State is already at the newest version.
         let needed = if present >= STATE_VERSION { present } else { proposed.command.version() };
         if needed > present && !matches!(proposed.command, Command::RaiseVersion { .. }) {
             return Err(Ok(Applied { revision, outcome: Outcome::Rejected(Rejection::TooNew { needed, present }) }));
@@ -236,7 +231,7 @@ impl RaftHandle {
         Ok((needed, Encoded(Bytes::from(bytes))))
     }
 
-    /// Whether commands go into the log here.
+    /// Fails unless this server is the leader and is not transferring leadership.
     fn leads(&self) -> Result<(), ProposeError> {
         if self.0.holding.load(Ordering::SeqCst) {
             return Err(ProposeError::NotLeader { leader: None });
@@ -270,8 +265,7 @@ impl RaftHandle {
         }
     }
 
-    /// The same as `propose_by`, by whichever server leads: one that does not passes the command on, with others. For calls
-    /// whose answer is the outcome alone.
+    /// Like `propose_by`, but a follower forwards the command to the leader. For calls that need only the outcome.
     pub async fn propose_for(
         &self,
         requester: Requester,
@@ -295,7 +289,7 @@ impl RaftHandle {
             .await
     }
 
-    /// Puts commands into the log that another server passes on, if those who ask still `may`.
+    /// Proposes commands forwarded by a follower, after authorizing each with `may`.
     pub async fn take_passed(
         &self,
         message: &v1::PeerMessage,
@@ -305,7 +299,7 @@ impl RaftHandle {
         let state = self.0.state.borrow().clone();
         let each = commands.into_iter().map(|ForwardedCommand { asked: requester, version, command }| {
             let allowed = match self.leads() {
-                // Asked for as a whole call, it is read by this server, which knows no newer words than it understands.
+                // Too new: make the follower forward the whole call, so this server builds the command itself.
                 Ok(()) if version > state.version() => Err(ForwardError::NotLeading),
                 leads => leads.map_err(ForwardError::from).and_then(|()| may(&requester, &state)),
             };
@@ -323,7 +317,7 @@ impl RaftHandle {
         self.0.state.clone()
     }
 
-    /// The newest State that is in a snapshot on disk: after a crash none is shown that is older.
+    /// The revision of the newest snapshot on disk. After a crash, State is never older than this.
     pub fn saved(&self) -> watch::Receiver<Revision> {
         self.0.saved.clone()
     }
@@ -338,7 +332,7 @@ impl RaftHandle {
         self.0.leadership.borrow().leading().map(|term| term.now(&*self.0.clock))
     }
 
-    /// Returns when State holds everything that was acknowledged anywhere before the call.
+    /// Linearizable read barrier: returns once State includes every write acknowledged before the call.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
         let checked = tokio::time::timeout(self.0.timeout, self.0.raft.ensure_linearizable());
         match checked.await {
@@ -352,7 +346,6 @@ impl RaftHandle {
         }
     }
 
-    /// How the log is doing right now.
     pub fn metrics(&self) -> RaftMetrics {
         let metrics = self.0.raft.metrics();
         let m = metrics.borrow();
@@ -380,7 +373,7 @@ impl RaftHandle {
     }
 }
 
-// === What the other files of this room need of it ===
+// === Accessors for the other Raft modules ===
 
 impl RaftHandle {
     pub(super) fn core(&self) -> &Raft {
@@ -392,7 +385,7 @@ impl RaftHandle {
     pub(super) fn timing(&self) -> Timing {
         self.0.timing
     }
-    /// While it is set, nothing is proposed.
+    /// Set during a leadership transfer to reject new proposals.
     pub(super) fn holding(&self) -> &AtomicBool {
         &self.0.holding
     }

@@ -1,6 +1,6 @@
 //! The types openraft is instantiated with: one log entry is one `Batch` of encoded commands.
 //!
-//! Never decodes a command. Used by every file of this room.
+//! Never decodes a command. Used throughout `raft`.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ use crate::engine::model::Asker;
 use crate::engine::{Command, Outcome};
 
 openraft::declare_raft_types!(
-    /// openraft as this room uses it.
+    /// Wherry's type parameters for openraft.
     pub TypeConfig:
         D = Batch,
         R = Vec<Applied>,
@@ -57,7 +57,7 @@ impl Batch {
     }
 }
 
-/// One command as it is encoded in a batch; the batch holds what all its commands share.
+/// One command in a batch. The timestamps are stored once, in the `Batch`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Proposed {
@@ -67,7 +67,7 @@ pub(super) struct Proposed {
     pub(super) command: Command,
 }
 
-/// What became of one command.
+/// The result of applying one command.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Applied {
@@ -76,7 +76,7 @@ pub struct Applied {
     pub outcome: Outcome,
 }
 
-/// Bytes that are copied by reference and stored as bytes, not as a list of numbers.
+/// Reference-counted bytes, serialized as a byte string instead of a list of numbers.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Encoded(pub Bytes);
 

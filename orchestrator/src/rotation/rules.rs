@@ -5,27 +5,26 @@ use std::collections::BTreeSet;
 use crate::engine::State;
 use crate::engine::model::{KeyRotation, RotationPhase, SealedPart};
 
-/// Contents that are sealed again at once: a few entries of the log.
+/// How many secrets one step re-encrypts; they fit into a few log entries.
 const RESEALED_AT_ONCE: usize = 8;
 
-/// What the leader does next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RotationStep {
-    /// Draws a key: whoever drew the one that was to come is lost with it, or it became worthless.
+    /// Generate a new key: the planned one was lost with the previous leader, or was invalidated.
     Draw,
-    /// Has this key used: every server has it.
+    /// Switch to this key, which every server now has.
     Use(String),
-    /// Seals these with the new key.
+    /// Re-encrypt these parts with the new key.
     Reseal {
         parts: Vec<SealedPart>,
-        /// Which key they are sealed with, and which one they get.
+        /// The ids of the old and the new key.
         keys: KeyRotation,
     },
-    /// Gives the old key up; this is the new one.
+    /// Retire the old key. Holds the id of the new one.
     Finish(String),
 }
 
-/// The next step; `None`: there is none, or servers have to do theirs first. `has`: does the leader have this key?
+/// The next step; `None` if idle or waiting for servers to fetch the key. `has` tests whether the leader holds a key.
 pub fn next(state: &State, has: impl Fn(&str) -> bool) -> Option<RotationStep> {
     let rotation = state.sealing().rotation.as_ref()?;
     match rotation.phase {

@@ -1,4 +1,4 @@
-//! What a server says of itself, from both sides: it sees to it that State has it, the leader puts it there.
+//! Each server announces its addresses, version and sealing key ids, and the leader records them in State.
 
 use proto::id::ServerId;
 use proto::v1;
@@ -14,16 +14,15 @@ use crate::engine::model::ServerInfo;
 use crate::engine::{Command, Outcome};
 use crate::raft::{Applied, Leadership, Peers, ProposeError, RaftHandle};
 
-/// Before it is request again.
+/// Retry delay for an announcement.
 const AGAIN: Duration = Duration::from_millis(300);
-/// How long an answer may take.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// Longest text in it.
+/// Maximum bytes per string field of an announcement.
 const TEXT_MAX: usize = 256;
-/// Most keys in it.
+/// Maximum key ids per announcement.
 const KEYS_MAX: usize = 16;
 
-/// Takes what another server says of itself.
+/// On the leader: validates another server's announcement and proposes it.
 pub(super) async fn take(
     raft: &RaftHandle,
     request: Request<v1::AnnounceRequest>,
@@ -58,8 +57,8 @@ pub(super) async fn take(
     }
 }
 
-/// Sees to it that State has what this server says of itself, until stopped. `known`: servers to ask before one is known.
-/// `keys`: ids of the sealing keys that are on its disk.
+/// Keeps this server's entry in State up to date, until stopped. `known` are the servers to contact while no leader is
+/// known; `keys` are the ids of the sealing keys on disk.
 pub async fn announce(
     raft: RaftHandle,
     peers: Arc<Peers>,

@@ -1,4 +1,4 @@
-//! The nouns of State. Plain data: transitions are `state/apply`'s, judgements `explain`'s.
+//! The object types in State. Plain data: `state/apply` changes them and `explain` describes them.
 
 pub mod audit;
 pub mod blob;

@@ -1,4 +1,4 @@
-//! A member of the control plane, as it says of itself.
+//! A control-plane server as recorded in State.
 
 use proto::id::ServerId;
 use proto::revision::{Revision, Wall};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::is_default;
 
-/// What a server says of itself.
+/// The details that a server announces about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ServerInfo {
@@ -26,7 +26,7 @@ pub struct ServerInfo {
 }
 
 impl ServerInfo {
-    /// Whether it says that it has this sealing key.
+    /// Whether the server has announced this sealing key.
     pub fn has_key(&self, id: &str) -> bool {
         self.sealing_keys.iter().any(|held| held == id)
     }
@@ -36,10 +36,10 @@ impl ServerInfo {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Server {
-    /// What it said last.
+    /// The latest announcement.
     pub info: ServerInfo,
-    /// When it was heard of first.
+    /// The time of the first announcement.
     pub since: Wall,
-    /// Revision that wrote it.
+    /// The revision of the last change.
     pub modified: Revision,
 }

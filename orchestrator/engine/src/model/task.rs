@@ -1,4 +1,4 @@
-//! One slot's placement on one node: restarted in place, never moved, only replaced.
+//! A task: one replica placed on one node. It is restarted in place or replaced, but never moved.
 
 use proto::assignment::Desired;
 use proto::id::{NodeId, ServiceKey, Slot, TaskId};
@@ -17,61 +17,58 @@ use super::is_default;
 #[serde(deny_unknown_fields)]
 pub struct Task {
     pub id: TaskId,
-    /// Identity for its whole life.
     pub uid: Uid,
     pub service: ServiceKey,
     pub slot: Slot,
     pub node: NodeId,
     /// The service's generation it was made from.
     pub generation: u64,
-    /// Hash of what it is made from and judged by.
+    /// The service's `spec_hash` when the task was created.
     pub spec_hash: String,
     pub container: Arc<ContainerSpec>,
     /// Named volumes it mounts.
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// Ports Docker binds for it.
     pub host_ports: Vec<PortSpec>,
-    /// What is set aside for it.
+    /// The CPU and memory reserved for the task.
     pub reservations: Reservations,
     pub addresses: Vec<IpAddr>,
-    /// What is wanted of it.
     pub desired: Desired,
-    /// What its agent last said.
+    /// The status last reported by the agent.
     pub status: TaskStatus,
-    /// When it was made.
     pub created_at: Wall,
-    /// The same on the cluster's clock.
+    /// `created_at` in cluster time.
     pub created: Time,
-    /// It has been ready once.
+    /// Whether the task has ever been ready.
     pub was_ready: bool,
     /// Last revision that changed it.
     pub modified: Revision,
-    /// Since when it is ready without a break, in one incarnation.
+    /// Since when the current process has been continuously ready.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ready_since: Option<Time>,
     /// When its incarnation or phase last changed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub phase_since: Time,
-    /// What last went wrong with it.
+    /// The task's most recent failure.
     #[serde(default, skip_serializing_if = "is_default")]
     pub setback: Option<Arc<Setback>>,
     /// With `Desired::Stop`: time between leaving discovery and the stop signal, in milliseconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain_ms: u64,
-    /// The task it takes the place of, while it is prepared for that.
+    /// While the task is only prepared: the task that it will replace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub succeeds: Option<TaskId>,
     /// The health check that it was created with.
     pub health: HealthSpec,
 }
 
-/// Something that went wrong with a task: its process ended, it was unhealthy, or it could not be prepared again and again.
+/// A task failure: its process exited, it became unhealthy, or it repeatedly failed to start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Setback {
-    /// The revision that made it known.
+    /// The revision at which the failure was reported.
     pub revision: Revision,
-    /// The incarnation it befell.
+    /// The start attempt that failed.
     pub incarnation: u32,
     pub cause: String,
     /// Last lines of its log.
@@ -79,22 +76,22 @@ pub struct Setback {
 }
 
 impl Task {
-    /// Wanted to run, or being prepared for that.
+    /// Whether the task has not been asked to stop.
     pub fn is_wanted(&self) -> bool {
         self.desired != Desired::Stop
     }
 
-    /// Its image is fetched, and it starts once its predecessor has stopped.
+    /// Whether the task only pulls its image for now, and starts once its predecessor has stopped.
     pub fn is_prepared_only(&self) -> bool {
         self.desired == Desired::Prepare
     }
 
-    /// Discovery may answer with it, or it has done what it was for.
+    /// Whether the task is ready or has completed, and is not stopping.
     pub fn is_satisfied(&self) -> bool {
         self.is_wanted() && (self.status.is_ready() || self.is_complete())
     }
 
-    /// Something that it writes to and that outlives it, in words.
+    /// Describes a persistent volume or host path that the task writes to, if any.
     pub fn written(&self) -> Option<String> {
         let unnamed = || self.status.volumes.keys().next().map(|path| format!("the volume at `{path}`"));
         self.container.written().or_else(unnamed)
@@ -102,12 +99,12 @@ impl Task {
 
     /// Its process ended with 0 and is not to be started again.
     pub fn is_complete(&self) -> bool {
-        // An agent counts an end as a failure when the restart policy starts the process again.
+        // The agent counts even exit code 0 as a failure if the restart policy restarts the process.
         let is_counted = self.status.failures_in_a_row > 0 || self.status.retry_at.is_some();
         self.status.phase == Phase::Exited && self.status.exit_code == Some(0) && !is_counted
     }
 
-    /// It has a volume of its own node, named or not.
+    /// Whether the task has a named or anonymous volume that ties it to its node.
     pub fn has_local_volume(&self) -> bool {
         !self.status.volumes.is_empty() || self.has_named_volume()
     }

@@ -1,4 +1,4 @@
-//! Choosing a node: filter, score, pick; ties by node id. Every refusal has a reason.
+//! The scheduler: filters nodes, scores the rest and picks the best, breaking ties by node id.
 //!
 //! `place` looks at every node and says why each refused; `Placer` makes the same choices for the many tasks of a plan.
 
@@ -54,7 +54,7 @@ pub fn place(
     best.map(|(_, node)| node).ok_or(why)
 }
 
-/// The only node that a slot can have, of a global service or for its data, or why it cannot hold the task.
+/// Checks the one node that a slot is tied to, because the service is global or its volumes are there.
 pub fn place_on(state: &State, ledger: &FreeCapacity, service: &Service, id: NodeId) -> Result<NodeId, Unplaceable> {
     let Some(node) = state.node(id) else { return Err(Unplaceable::default()) };
     match filter::judge(state, ledger, &filter::TaskRequirements::on(state, service, id), node) {
@@ -67,7 +67,7 @@ pub fn place_on(state: &State, ledger: &FreeCapacity, service: &Service, id: Nod
     }
 }
 
-/// Chooses a node for one task of a slot: its own, where it has one.
+/// Chooses a node for a slot's task; only `home` is considered if it is set.
 pub fn place_slot(
     state: &State,
     ledger: &FreeCapacity,
@@ -80,8 +80,7 @@ pub fn place_slot(
     }
 }
 
-/// Chooses a node for the one that takes a task's place, once that has stopped: the same one if it can hold it.
-/// `home`: the only one that is asked.
+/// Chooses a node for a stop-first replacement of `old`, preferring the same node. Only `home` is considered if set.
 pub fn succeed(
     state: &State,
     ledger: &FreeCapacity,
@@ -101,8 +100,7 @@ pub fn succeed(
     }
 }
 
-/// Would this node take the task as State is now? The same filters that placed it. `succeeds`: a task whose place it
-/// takes, so that what that holds is free for it.
+/// Rechecks a placement against the current State. The resources of `succeeds`, the replaced task, count as free.
 pub fn fits_now(state: &State, service: &Service, node: &Node, succeeds: Option<&Task>) -> Result<(), Refusal> {
     let mut ledger = FreeCapacity::of(state);
     if let Some(task) = succeeds {

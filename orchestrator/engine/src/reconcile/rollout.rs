@@ -1,16 +1,16 @@
-//! Changes of a service that need new containers: which slots begin, when an old task stops, what a failure leads to.
+//! Rolling updates: which slots to update next, when to stop old tasks, and what to do on failure.
 //!
 //! # Flow
-//! A slot begins when fewer than `parallelism` are in change and `delay` has passed since the last one was done. Its new
-//! task runs beside the old one until it has stayed ready, in one incarnation, for `monitor`: then it is done, and only
-//! then the old one drains and stops. Where both would want the same host port, volume or data on the host, or the
-//! manifest asks for it, the new one is prepared, the old one stops, and the new one starts.
+//! A slot's update begins when fewer than `parallelism` are updating and `delay` has passed since the last one
+//! finished. The new task runs next to the old one until it has been ready for `monitor` without a restart; the slot is
+//! then done, and the old task drains and stops. If the two would share a host port, volume or host data, or the
+//! manifest says stop-first, the new task is prepared, the old one stops, and then the new one starts.
 //!
 //! # Guarantees
-//! No task that serves is stopped before its successor is done, but for stop-first. Old tasks that are of the restored
-//! spec are never restarted. A slot that nobody serves does not wait for its turn.
+//! Except with stop-first, a serving task is not stopped before its replacement is done. A rollback does not restart
+//! tasks that still have the restored spec. A slot with no serving task is updated without waiting for its turn.
 //!
-//! Called by `reconcile`, before `replicas`; what time alone can change is in `next_deadline`.
+//! Called by `reconcile` before `replicas`. The timers are in `next_deadline`.
 
 use proto::id::{NodeId, Slot};
 use proto::node::FEATURE_PREPARE;
@@ -33,7 +33,7 @@ use crate::words::exit_words;
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     let state = draft.state;
     for service in state.services().filter(|s| is_of_interest(s)) {
-        // A project that goes back is another one in the next plan: what its services came to is not judged any more.
+        // Once this plan rolls a project back, skip its services: their specs are about to change.
         let turns = |draft: &Draft<'_>| draft.turning.contains(&service.key.project);
         if turns(draft) {
             continue;
@@ -46,15 +46,14 @@ pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     }
 }
 
-/// Something of it may be in change: a service without a rollout, or whose rollout is over, has no other tasks than of
-/// its present spec.
+/// Whether the service has an unfinished rollout. Otherwise it has no outdated tasks.
 fn is_of_interest(service: &Service) -> bool {
     !service.removing && service.rollout.as_ref().is_some_and(|r| !r.is_done())
 }
 
 // --- Failures ---
 
-/// Counts slots that failed, and draws the consequences when they are too many. False: nothing else is to be done now.
+/// Records failed slots, and applies the failure action if there are too many. Returns true if the rollout may advance.
 fn judge(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) -> bool {
     let Some(rollout) = service.rollout.as_ref().filter(|r| r.is_running()) else { return true };
     let before = draft.plan.changes.len();
@@ -102,7 +101,7 @@ fn judge_slot(
             draft.change(change, requires(service, &[task]), Reason::NewTaskFailed);
             return;
         }
-        // One that is gone back to may have ended before, for good: nobody starts it again.
+        // A task that a rollback returns to may have exited earlier and will never be restarted.
         if service.gave_up(task) {
             let change = fail(Some(task), exit_words(&task.status));
             draft.change(change, requires(service, &[task]), Reason::NewTaskFailed);
@@ -126,13 +125,13 @@ fn judge_slot(
     }
 }
 
-/// It runs, was never ready, and writes to what outlives it: an import or a recovery may be under way, and to go back would cut
-/// it short. Whether it is to go on, an operator knows.
+/// Whether a running, never-ready task writes persistent data. It may be in an import or recovery that a rollback would
+/// interrupt, so the rollout pauses for an operator instead.
 fn is_at_work(task: &Task) -> bool {
     task.status.phase == Phase::Running && !task.was_ready && task.written().is_some()
 }
 
-/// What follows when too many slots failed; `None`: it goes on.
+/// The change to make when too many slots have failed; `None` to continue.
 fn consequence(service: &Service, rollout: &Rollout) -> Option<Change> {
     let key = service.key.clone();
     match (service.policy().on_failure, &rollout.from) {
@@ -155,7 +154,7 @@ fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slot
     for slot in set.iter() {
         let Some(tasks) = slots.get(&slot) else { continue };
         start_prepared(draft, service, tasks);
-        // One on a node that this plan marks is judged by the next.
+        // If this plan marks the task's node up or down, leave the task to the next plan.
         if let Some(done) = tasks.done(service, now).filter(|t| !draft.marked.contains(&t.node)) {
             stop_for(draft, service, tasks, done, now);
             continue;
@@ -173,7 +172,7 @@ fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slot
     }
 }
 
-/// Who may begin now.
+/// How many more slots may start updating now.
 struct RolloutBudget {
     free: usize,
     is_paused: bool,
@@ -197,7 +196,7 @@ impl RolloutBudget {
     }
 }
 
-/// When the next slot may begin, as the last one that is done says.
+/// When the update `delay` after the most recently finished slot ends.
 fn delayed_until(service: &Service, slots: &Slots<'_>, now: Time) -> Option<Time> {
     let began = service.rollout.as_ref()?.began;
     let own = slots.values().flat_map(|s| s.current.iter().map(|t| (*t, s.is_job))).filter(|(t, _)| t.created >= began);
@@ -205,10 +204,10 @@ fn delayed_until(service: &Service, slots: &Slots<'_>, now: Time) -> Option<Time
     Some(last.after_ms(service.policy().delay_ms))
 }
 
-/// Where a global service's node is lost, nothing takes the place of its old task: a new one is made when the node returns.
+/// Stops a global service's outdated tasks on lost nodes. New tasks are created when the nodes return.
 fn stop_on_lost_nodes(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>) {
     for (_, tasks) in slots.iter().filter(|(slot, _)| set.is_global() && !set.contains(**slot)) {
-        // One that is only prepared would find nobody to start it, once the rollout is over.
+        // Stop prepared tasks too: nothing would start them after the rollout has ended.
         let prepared = tasks.lost.iter().filter(|t| t.is_prepared_only());
         for old in tasks.outdated.iter().chain(prepared).filter(|t| !draft.marked.contains(&t.node)).collect::<Vec<_>>()
         {
@@ -217,19 +216,19 @@ fn stop_on_lost_nodes(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, s
     }
 }
 
-/// A prepared task starts once nothing of its slot is left that it could collide with.
+/// Starts a prepared task once no other task of its slot could conflict with it.
 fn start_prepared(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
     let Some(task) = tasks.current.last().filter(|t| t.is_prepared_only()) else { return };
     let mut others = tasks.outdated.iter().chain(&tasks.stopping).chain(&tasks.lost);
-    // One on a node that this plan marks may be heard again: the next plan knows.
+    // A node that this plan marks may be coming back up, so its tasks count as conflicts for now.
     let collides = others.any(|t| t.node == task.node || is_heard(draft.state, t) || draft.marked.contains(&t.node));
     if !collides {
         draft.change(Change::RunTask { task: task.id }, requires(service, &[task]), Reason::PredecessorStopped);
     }
 }
 
-/// A successor is done: every task of an earlier spec drains and stops. One that is complete stays while its release may still be
-/// taken back: it says that it ran, and does not run again on what came after it.
+/// Drains and stops a slot's outdated tasks once their replacement is done. A completed job is kept while a rollback is
+/// still possible, so that it is not run again against newer data.
 fn stop_for(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>, done: &Task, now: Time) {
     for old in &tasks.outdated {
         if !old.is_complete() || is_release_through(draft.state, service, now) {
@@ -238,7 +237,7 @@ fn stop_for(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>, don
     }
 }
 
-/// Is every slot done of all services that change with this one?
+/// Whether all services updated by the same release have finished all their slots.
 fn is_release_through(state: &State, service: &Service, now: Time) -> bool {
     let release = |s: &Service| s.rollout.as_ref().filter(|r| r.back.is_none()).map(|r| r.release);
     let mut with_it =
@@ -251,7 +250,7 @@ fn is_release_through(state: &State, service: &Service, now: Time) -> bool {
         })
 }
 
-/// Tasks of an earlier spec that never served, and those that serve beside another one: nobody misses them.
+/// Stops outdated tasks that are not needed: those never ready, and duplicates of the one that serves.
 fn stop_never_ready(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
     let keeper = tasks.served_by(draft.state);
     for old in tasks.outdated.iter().filter(|t| keeper.is_none_or(|k| k.id != t.id)) {
@@ -263,7 +262,7 @@ fn stop_never_ready(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<
     }
 }
 
-/// A new task began beside the old one, and its image turned out to want the volume that the old one has: it waits for that.
+/// Stops the old task if a start-first replacement turns out to need its anonymous volume, and is waiting for it.
 fn free_volumes(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
     let Some(current) = tasks.current.last().filter(|t| !t.is_prepared_only() && !is_paused(service)) else { return };
     let shares = |old: &Task| old.status.volumes.values().any(|v| current.status.volumes.values().any(|own| own == v));
@@ -276,7 +275,7 @@ fn is_paused(service: &Service) -> bool {
     service.rollout.as_ref().is_some_and(|r| matches!(r.state, RolloutState::Paused { .. }))
 }
 
-/// A new task that is prepared makes the old one stop; one that runs is waited for.
+/// Stop-first: stops the slot's old tasks once the new task is prepared.
 fn hand_over(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -296,7 +295,7 @@ fn hand_over(
     }
 }
 
-/// Every wanted task of the slot has an earlier spec.
+/// Starts updating a slot that has only outdated tasks, if the budget allows.
 fn begin(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -308,16 +307,16 @@ fn begin(
         return;
     }
     let served = tasks.served_by(draft.state);
-    // A new task elsewhere is not a change that has begun, as long as the old one serves at home: that one stays for its turn.
+    // A slot served by a misplaced task also waits for its turn, unless a misplaced task already has the new spec.
     let is_served_elsewhere = tasks.misplaced.iter().any(|t| serves(draft.state, t)) && !tasks.began_elsewhere(service);
     let needs_turn = served.is_some() || is_served_elsewhere;
     if needs_turn && turns.free == 0 {
         return;
     }
     let before = draft.plan.changes.len();
-    // Two of the slot that collide wait for each other; one that never was ready has just been asked to stop.
+    // The old task that a stop-first update waits for. Never-ready ones were just stopped by `stop_never_ready`.
     let keeps = served.or_else(|| tasks.outdated.iter().rev().find(|t| t.was_ready).copied());
-    // What has ended is in nobody's way, and stays to say that it ran.
+    // A completed task conflicts with nothing, and is kept as the record that the job ran.
     let has_ended = keeps.is_some_and(|t| t.is_complete()) && draft.can_place(service, slot.1, slot.0);
     match (tasks.stop_first(service), keeps) {
         (None, _) => start_beside(draft, service, slot, turns),
@@ -325,7 +324,7 @@ fn begin(
         (Some(because), Some(old)) => prepare(draft, service, slot, old, because, turns),
         (Some(_), None) => {}
     }
-    // One that counts as failed and still finds no node leaves its turn to the next.
+    // A failed slot that is still unschedulable does not use up the budget.
     let is_failed = service.rollout.as_ref().is_some_and(|r| r.failed.contains_key(&slot.0));
     if needs_turn && !(is_failed && draft.plan.changes.len() == before) {
         turns.free = turns.free.saturating_sub(1);
@@ -356,7 +355,7 @@ fn prepare(
     turns: &RolloutBudget,
 ) {
     match placement::succeed(draft.state, draft.placer.ledger(), service, old, draft.home(service, set, slot)) {
-        // An agent of before does not know how to prepare: the old one stops without.
+        // Older agents cannot prepare a task, so stop the old one right away.
         Ok(node) if !can_prepare(draft.state, node) => {
             stop(draft, service, old, None, Reason::SpecChangedStopFirst);
         }
@@ -376,7 +375,7 @@ fn can_prepare(state: &State, node: NodeId) -> bool {
     state.node(node).is_some_and(|n| n.info.features.contains(FEATURE_PREPARE))
 }
 
-/// The slot waits for a node; how long counts from now on, unless a lost node is what it waits for.
+/// Reports the slot as unschedulable and starts its deadline, unless a node is down and may come back.
 fn hold(draft: &mut Draft<'_>, service: &Service, slot: Slot, why: Unplaceable, turns: &RolloutBudget) {
     draft.cannot_place(service, slot, why);
     let all_heard = draft.marked.is_empty() && draft.state.nodes().all(|n| n.is_up());
@@ -387,10 +386,10 @@ fn hold(draft: &mut Draft<'_>, service: &Service, slot: Slot, why: Unplaceable, 
     }
 }
 
-/// Nothing is left to do in any slot: is it over?
+/// Marks the rollout as finished or failed, if it is. Called when no slot needed a change.
 fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) {
     let Some(rollout) = service.rollout.as_ref().filter(|r| !r.is_done()) else { return };
-    // Which nodes there are to hold something, the next plan knows.
+    // The set of live nodes is changing, so decide in the next plan.
     if !draft.marked.is_empty() {
         return;
     }
@@ -398,7 +397,7 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
     for slot in set.iter() {
         match slots.get(&slot) {
             Some(tasks) if tasks.done(service, now).is_some() && tasks.outdated.is_empty() => done += 1,
-            // Nothing of it is replaced, and no node can hold it: it is not what the change waits for.
+            // An empty, unschedulable slot has nothing to replace and does not block the rollout.
             None if !draft.can_place(service, set, slot) => without_node += 1,
             _ => {
                 undone += 1;
@@ -416,9 +415,9 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
     }
 }
 
-// --- What passes share ---
+// --- Shared functions ---
 
-/// Asks a task to stop. It drains first when it is answered with and another takes over.
+/// Asks a task to stop. It drains first if it is receiving traffic and another task takes over.
 fn stop(draft: &mut Draft<'_>, service: &Service, old: &Task, takes_over: Option<&Task>, reason: Reason) {
     let is_answered = old.status.is_ready() && is_heard(draft.state, old);
     let drain_ms = if is_answered && takes_over.is_some() { service.spec.drain_ms } else { 0 };
@@ -432,7 +431,7 @@ fn requires(service: &Service, tasks: &[&Task]) -> Vec<Requires> {
     std::iter::once(of_service).chain(tasks.iter().map(|t| Requires::Task(t.id, t.modified))).collect()
 }
 
-/// When time alone ends a monitoring, a delay or a patience.
+/// The next time that a monitor period, delay or deadline of any rollout ends.
 pub(super) fn next_deadline(state: &State, now: Time) -> Option<Time> {
     let services = state.services().filter(|s| is_of_interest(s));
     services.flat_map(|s| moments(state, s, now)).filter(|at| *at > now).min()

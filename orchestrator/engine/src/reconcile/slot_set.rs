@@ -1,7 +1,6 @@
-//! The slots that a service is to have: 1 to `replicas`, or those of the nodes where a global one may be.
+//! A service's desired slots: 1 to `replicas`, or one per eligible node for a global service.
 //!
-//! Which nodes those are is asked of the same filters that place; whether there is room on them is not asked here. Never
-//! decides. Called by the passes, by `state/apply` and by `explain`.
+//! Eligibility uses the scheduler's constraints and ignores capacity. Used by `reconcile`, `state/apply` and `explain`.
 
 use proto::id::{NodeId, Slot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,12 +9,12 @@ use crate::model::{Node, Service, Task};
 use crate::placement::filter::may_hold;
 use crate::state::State;
 
-/// The slots that a service is to have.
+/// The slots that a service should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SlotSet {
-    /// 1 to so many.
+    /// Slots 1 to n.
     Replicas(u32),
-    /// One for each node where it may be.
+    /// One slot per eligible node.
     Nodes(BTreeMap<Slot, SlotNode>),
 }
 
@@ -23,11 +22,11 @@ pub enum SlotSet {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotNode {
     pub node: NodeId,
-    /// It is heard: on one that is lost nothing is asked for.
+    /// No task is wanted on a node that is down.
     pub is_up: bool,
 }
 
-/// A node's slot in every global service: its own for as long as it lives.
+/// The node's slot number in every global service. Stable for the node's lifetime.
 pub fn slot_of(node: &Node) -> Slot {
     Slot(node.subnet_index + 1)
 }
@@ -35,7 +34,7 @@ pub fn slot_of(node: &Node) -> Slot {
 // === impl SlotSet ===
 
 impl SlotSet {
-    /// Of a service as State is now.
+    /// The service's desired slots in the current State.
     pub fn of(state: &State, service: &Service) -> SlotSet {
         if !service.is_global() {
             return SlotSet::Replicas(service.spec.replicas);
@@ -44,7 +43,7 @@ impl SlotSet {
         SlotSet::Nodes(nodes.map(|n| (slot_of(n), SlotNode { node: n.info.id, is_up: n.is_up() })).collect())
     }
 
-    /// The same without those of some nodes: what becomes of them is not known yet.
+    /// Treats `nodes` as down, because their status is about to change.
     pub(super) fn without(mut self, nodes: &BTreeSet<NodeId>) -> SlotSet {
         if let SlotSet::Nodes(homes) = &mut self {
             for home in homes.values_mut().filter(|h| nodes.contains(&h.node)) {
@@ -54,7 +53,7 @@ impl SlotSet {
         self
     }
 
-    /// The slots that are to have a task, in the order they are treated.
+    /// The slots that should have a task, in ascending order.
     pub fn iter(&self) -> Box<dyn Iterator<Item = Slot> + '_> {
         match self {
             SlotSet::Replicas(replicas) => Box::new((1..=*replicas).map(Slot)),
@@ -62,7 +61,6 @@ impl SlotSet {
         }
     }
 
-    /// How many those are.
     pub fn count(&self) -> u32 {
         match self {
             SlotSet::Replicas(replicas) => *replicas,
@@ -70,7 +68,7 @@ impl SlotSet {
         }
     }
 
-    /// Is the slot one of those?
+    /// Whether the slot should have a task now.
     pub fn contains(&self, slot: Slot) -> bool {
         match self {
             SlotSet::Replicas(replicas) => (1..=*replicas).contains(&slot.0),
@@ -78,12 +76,12 @@ impl SlotSet {
         }
     }
 
-    /// Is the slot one of the service's, whether or not it is to have a task now?
+    /// Like `contains`, but includes the slots of nodes that are down.
     pub(super) fn knows(&self, slot: Slot) -> bool {
         self.contains(slot) || self.home(slot).is_some()
     }
 
-    /// The only node where the slot's task may be; `None`: any, or the slot is not there.
+    /// The node of a global service's slot; `None` for a replicated service or an unknown slot.
     pub fn home(&self, slot: Slot) -> Option<NodeId> {
         match self {
             SlotSet::Replicas(_) => None,
@@ -91,7 +89,7 @@ impl SlotSet {
         }
     }
 
-    /// Is a task where one of its slot may be? A lost node is still its home.
+    /// Whether the task's slot exists and, for a global service, the task is on that slot's node (even if down).
     pub fn is_at_home(&self, task: &Task) -> bool {
         match self {
             SlotSet::Replicas(replicas) => task.slot.0 <= *replicas,
@@ -99,12 +97,11 @@ impl SlotSet {
         }
     }
 
-    /// Each slot is a node.
     pub fn is_global(&self) -> bool {
         matches!(self, SlotSet::Nodes(_))
     }
 
-    /// Is there a node at all where it may be, or is none needed?
+    /// False only for a global service with no eligible node that is up.
     pub fn has_any(&self) -> bool {
         !self.is_global() || self.count() > 0
     }

@@ -1,4 +1,4 @@
-//! State as it stands in snapshots: the tables without the indexes, which are derived anew.
+//! The serialized form of State in snapshots. Indexes are left out and rebuilt on load.
 
 use imbl::{OrdMap, OrdSet, Vector};
 use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
@@ -59,7 +59,7 @@ pub(super) struct StoredState {
     removed_nodes: Vector<NodeId>,
 }
 
-/// A State without events is written as it was before they were counted.
+/// Omits a zero event count, so that older encodings do not change.
 fn is_zero(count: &u64) -> bool {
     *count == 0
 }

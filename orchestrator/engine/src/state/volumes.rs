@@ -1,6 +1,6 @@
-//! Where data are: the volumes of a slot, and what follows for its next task.
+//! Queries on a slot's volumes, and on how they constrain its next task.
 //!
-//! Reads only. A volume without a name is known from the first time that a node told of a container with it.
+//! Read-only. State learns of an anonymous volume when an agent first reports a container that has it.
 
 use proto::id::{NodeId, ServiceKey, Slot};
 use proto::task_state::Phase;
@@ -11,7 +11,7 @@ use super::State;
 use crate::model::{Service, StopFirst, Task, Volume, VolumeKey};
 
 impl State {
-    /// The volumes without a name of one slot, on whatever nodes.
+    /// A slot's anonymous volumes on all nodes.
     fn volumes_of_slot<'a>(&'a self, service: &'a ServiceKey, slot: Slot) -> impl Iterator<Item = &'a Arc<Volume>> {
         let prefix = VolumeKey::prefix(&service.service, slot);
         let first = VolumeKey { project: service.project.clone(), name: prefix.clone(), node: NodeId(0) };
@@ -19,7 +19,7 @@ impl State {
         self.volumes.range(first..).map(|(_, v)| v).take_while(is_of).filter(|v| !v.removing)
     }
 
-    /// The volume without a name that a slot has at a path.
+    /// A slot's anonymous volume mounted at `path`.
     pub(super) fn volume_of_slot<'a>(
         &'a self,
         service: &'a ServiceKey,
@@ -30,24 +30,23 @@ impl State {
         self.volumes_of_slot(service, slot).find(|v| v.key.slot().is_some_and(|(.., at)| at == path))
     }
 
-    /// The volumes without a name that a task's container gets, because its slot had them on this node: path inside to name in
-    /// Docker.
+    /// The anonymous volumes that a task inherits from its slot on this node, from mount path to Docker name.
     pub fn slot_volumes(&self, task: &Task) -> BTreeMap<String, String> {
         let here = self.volumes_of_slot(&task.service, task.slot).filter(|v| v.key.node == task.node);
         here.filter_map(|v| Some((v.key.slot()?.2.to_owned(), v.docker_name.clone()))).collect()
     }
 
-    /// The node with the data that a slot keeps in volumes without a name: its task may be on no other, where it would find
-    /// an empty twin. `None`: it has none, or the service has one task on each node.
+    /// The node that a slot is tied to by its anonymous volumes; `None` if it has none or the service is global.
     pub fn data_home(&self, service: &Service, slot: Slot) -> Option<NodeId> {
-        // What was on a node that is no more is lost with it.
+        // Volumes on a removed node are lost.
         let mut volumes =
             self.volumes_of_slot(&service.key, slot).filter(|v| self.nodes.contains_key(&v.key.node)).peekable();
         volumes.peek()?;
         if service.is_global() {
             return None;
         }
-        // What its image needs is known once there was a container of it; until then, all that the manifest leaves to it.
+        // The image's volumes are known once a container has run. Until then, assume any path the manifest does not
+        // mount.
         let was_made = |t: &&Arc<Task>| matches!(t.status.phase, Phase::Starting | Phase::Running | Phase::Exited);
         let known =
             self.tasks_in(&service.key, slot).filter(|t| t.spec_hash == service.spec_hash).filter(was_made).last();
@@ -59,23 +58,23 @@ impl State {
                 Some(task) => task.status.volumes.contains_key(path),
                 None => !service.spec.container.covers(path),
             };
-            // It may have got a name since.
+            // The manifest may have adopted it as a named volume since.
             is_left || names.contains(&volume.docker_name)
         };
         volumes.filter(is_needed).max_by_key(|v| (v.modified, v.key.node)).map(|v| v.key.node)
     }
 
-    /// A task that can be on no other node, because its data are on its own.
+    /// Whether the task is tied to its node by local volumes.
     pub fn is_bound(&self, service: &Service, task: &Task) -> bool {
         task.has_local_volume() || self.data_home(service, task.slot).is_some()
     }
 
-    /// Why the old task of a slot stops before the new one starts, what their images need included.
+    /// Why the service must be updated stop-first, including because of volumes that its image declares.
     pub fn stop_first(&self, service: &Service) -> Option<StopFirst> {
         service.stop_first_of(self.tasks_of(&service.key).map(|t| &**t))
     }
 
-    /// Does a task on its node have it?
+    /// Whether any task on the volume's node mounts it.
     pub fn is_volume_used(&self, volume: &Volume) -> bool {
         let has = |task: &Task| {
             task.volumes.contains_key(&volume.key.name)

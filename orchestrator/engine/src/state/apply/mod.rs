@@ -1,6 +1,6 @@
 //! The single writer of State: one command, one outcome. Total: there is no command without an outcome.
 //!
-//! One file per family of commands. Never starts anything.
+//! One file per family of commands. No side effects outside State.
 
 mod audit;
 mod conditions;
@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 /// Applies one command. The same State and command give the same State and outcome on every server.
 pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
-    // An earlier version kept the latest time that a leader's clock ever showed.
+    // Older State versions used the highest wall time seen so far instead of the leader's current one.
     let now = (state.version >= PRESENT_WALL).then_some(stamped.wall);
     if let Some(request) = stamped.request {
         match state.clients.recall(request, now) {
@@ -68,7 +68,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
     if let Command::RaiseVersion { to } = command {
         return raise_version(state, *to);
     }
-    // What a command needs is looked for in all of it: not where everything is allowed.
+    // `version()` walks the whole command, so skip it when State is already at the newest version.
     if state.version < STATE_VERSION && command.version() > state.version {
         return Outcome::Rejected(Rejection::TooNew { needed: command.version(), present: state.version });
     }
@@ -81,7 +81,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             state.ranges = Some(*ranges);
             done(state, true)
         }
-        // Sealed before the key was replaced, and come late: nobody could open it any more.
+        // Encrypted before a key rotation but applied after it: no server could decrypt it.
         Command::PutBlob { content: Content::Sealed { key_id, .. }, .. } if state.sealing.is_retired(key_id) => {
             Outcome::Rejected(Rejection::KeyRetired(key_id.clone()))
         }
@@ -101,7 +101,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::DeleteService { service } => project::delete_service(state, service),
         Command::ScaleService { service, replicas } => project::scale(state, service, *replicas),
         Command::SteerRollout { service, how } => rollout::steer(state, service, *how),
-        // Taken before the version was compared.
+        // Unreachable: handled before the version check above.
         Command::RaiseVersion { .. } => done(state, false),
         Command::RegisterNode { info } => node::register(state, info),
         Command::ReportStatuses { node, reports } => status::report(state, *node, reports),

@@ -1,4 +1,4 @@
-//! Applies what reconcile decided, change by change: those that still hold are made, the others rejected one by one.
+//! Applies a plan from `reconcile`. Each change is accepted or rejected on its own preconditions.
 
 use proto::assignment::{Desired, Verdict};
 use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
@@ -21,7 +21,7 @@ type Refused = &'static str;
 pub(super) fn apply_plan(state: &mut State, plan: &Plan) -> Outcome {
     let mut accepted = 0;
     let mut rejected = Vec::new();
-    // Preconditions are judged against what was true before this plan: its own changes do not void each other.
+    // Check preconditions against the State before the plan, so that its changes do not invalidate each other.
     let before = state.clone();
     for (index, planned) in plan.changes.iter().enumerate() {
         let held = planned.requires.iter().all(|r| holds(&before, r));
@@ -70,7 +70,7 @@ fn make(state: &mut State, planned: &Planned) -> Result<(), Refused> {
     }
 }
 
-/// `succeeds`: the task whose place it takes; until that has stopped it is only prepared.
+/// Creates a task. With `succeeds`, it is only prepared until that task has stopped.
 fn create_task(
     state: &mut State,
     key: &ServiceKey,
@@ -107,7 +107,7 @@ fn create_task(
     let text = format!("on {}: {reason}", host.info.hostname);
     drop(host);
     if let Some(host) = state.nodes.get_mut(&node) {
-        // Copied once for a plan, however many of its tasks the node gets.
+        // `make_mut` clones the node only once per plan, however many tasks it gets.
         Arc::make_mut(host).last_host = last_host;
     }
     create_volumes(state, &service, node);
@@ -150,7 +150,7 @@ fn new_task(state: &State, id: TaskId, service: &Service, slot: Slot, node: Node
     }
 }
 
-/// The next free address after the one given last, so that addresses come back as late as possible.
+/// Allocates round-robin, so that addresses are reused as late as possible.
 fn free_address(state: &State, node: &Node) -> Option<(IpAddr, u32)> {
     free_addresses(state, node, state.clock).next()
 }

@@ -1,4 +1,4 @@
-//! Rollouts begin with a change of a service, and give way to the next.
+//! Starts a rollout when a service changes, superseding any unfinished one.
 
 use proto::id::ServiceKey;
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ pub(super) fn fresh(state: &State, from: Option<Arc<Earlier>>, to: u64, release:
     }
 }
 
-/// The last spec that was rolled out whole, or first applied and ready once.
+/// The rollback target: the last fully rolled-out spec, or the initial spec if it was ever ready.
 fn last_good(state: &State, present: &Service) -> Option<Arc<Earlier>> {
     let own = || {
         Some(Arc::new(Earlier {
@@ -74,7 +74,7 @@ fn last_good(state: &State, present: &Service) -> Option<Arc<Earlier>> {
     }
 }
 
-/// A rollout that another takes the place of, or that a removal ends, is noted in its release.
+/// Records in its release that an unfinished rollout was superseded.
 pub(super) fn note_superseded(state: &mut State, present: &Service) {
     if let Some(rollout) = present.rollout.as_ref().filter(|r| !r.is_done()) {
         let word = match &rollout.state {

@@ -1,6 +1,6 @@
-//! Commands about servers: what one says of itself, and that one is removed for good.
+//! Commands that register, promote and remove servers.
 //!
-//! Who votes is not here: that is the log's own matter.
+//! The voter set is Raft membership and is not stored in State.
 
 use proto::id::ServerId;
 use proto::identity::Subject;
@@ -11,7 +11,7 @@ use super::{State, done, sealing};
 use crate::model::{Server, ServerInfo};
 use crate::outcome::{Outcome, Rejection};
 
-/// Keeps what a server says of itself. One that nobody let in, or that was removed, is not a server.
+/// Stores a server's announcement. Rejects servers that never enrolled or were removed.
 pub(super) fn put(state: &mut State, info: &ServerInfo) -> Outcome {
     let known = state.servers.get(&info.id);
     if known.is_some_and(|known| known.info == *info) {
@@ -30,7 +30,7 @@ pub(super) fn put(state: &mut State, info: &ServerInfo) -> Outcome {
     done(state, true)
 }
 
-/// Says that a server was chosen to vote.
+/// Records an event for a server's promotion.
 pub(super) fn promote(state: &mut State, id: ServerId) -> Outcome {
     let Some(server) = state.servers.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoServer(id)) };
     let message = format!("server {} was chosen to vote", server.info.hostname);
@@ -38,7 +38,7 @@ pub(super) fn promote(state: &mut State, id: ServerId) -> Outcome {
     done(state, true)
 }
 
-/// Forgets a server: its certificates hold no longer, and its id never comes back.
+/// Removes a server permanently: its certificates stop working and its id cannot be reused.
 pub(super) fn remove(state: &mut State, id: ServerId) -> Outcome {
     let known = state.servers.remove(&id);
     let identity = state.identities.remove(&Subject::Server(id));
@@ -52,7 +52,7 @@ pub(super) fn remove(state: &mut State, id: ServerId) -> Outcome {
     done(state, true)
 }
 
-/// A server that was away must not take one that was removed for one that came.
+/// Remembers a removed id, so that it can be told apart from a new server that is not in State yet.
 fn remember(state: &mut State, removed: ServerId) {
     if state.was_removed(removed) {
         return;
