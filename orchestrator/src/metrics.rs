@@ -56,7 +56,7 @@ fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
         Metric("wherry_server_votes", "1 if a voter.", "gauge", number(u64::from(raft.voters.contains(&raft.id)))),
         Metric("wherry_leader_known", "1 if a leader is known.", "gauge", number(u64::from(raft.leader.is_some()))),
         Metric("wherry_voters", "Servers that vote.", "gauge", raft.voters.len() as f64),
-        Metric("wherry_raft_term", "The newest term it knows of.", "counter", number(raft.term)),
+        Metric("wherry_raft_term", "The current Raft term.", "counter", number(raft.term)),
         Metric(
             "wherry_raft_last_log_index",
             "Index of the last log entry on disk.",

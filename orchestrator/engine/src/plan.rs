@@ -219,7 +219,7 @@ impl fmt::Display for Change {
             Change::PauseRollout { service } => write!(f, "pause the rollout of {service}"),
             Change::FailRollout { service } => write!(f, "end the rollout of {service} as failed"),
             Change::FinishRollout { service } => write!(f, "end the rollout of {service}"),
-            Change::LatchGate { service, dependency } => write!(f, "open the gate of {service} to {dependency}"),
+            Change::LatchGate { service, dependency } => write!(f, "unblock {service} (depends on {dependency})"),
             Change::MarkDown { node } => write!(f, "mark {node} down"),
             Change::MarkUp { node } => write!(f, "mark {node} up"),
             Change::ForgetService { service } => write!(f, "forget service {service}"),

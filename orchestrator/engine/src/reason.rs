@@ -163,12 +163,12 @@ impl fmt::Display for Reason {
             Reason::Prepares { because } => {
                 write!(f, "its spec changed; the old one stops first, once this one is prepared: {because}")
             }
-            Reason::PredecessorStopped => write!(f, "what it takes the place of has stopped"),
+            Reason::PredecessorStopped => write!(f, "the old task has stopped"),
             Reason::NewTaskFailed => write!(f, "a task of the new spec failed"),
             Reason::NotReadyInTime { ms } => write!(f, "not ready within {} of its start", span(*ms)),
             Reason::NotPlacedInTime { ms } => write!(f, "no node could hold it for {}", span(*ms)),
-            Reason::NoNodeNow => write!(f, "it is its turn, and no node can hold it now"),
-            Reason::TooManyFailed { failed, allowed } => write!(f, "slots that failed: {failed}; that may: {allowed}"),
+            Reason::NoNodeNow => write!(f, "it is next to be updated, but no node can hold it now"),
+            Reason::TooManyFailed { failed, allowed } => write!(f, "failed slots: {failed}; allowed: {allowed}"),
             Reason::OthersDone => write!(f, "all slots that did not fail are done"),
             Reason::AllDone => write!(f, "every slot is done"),
             Reason::PlacedDone { without_node } => {
@@ -177,12 +177,12 @@ impl fmt::Display for Reason {
             Reason::Superseded { by } => write!(f, "{by} is ready in its place"),
             Reason::NeverReady => write!(f, "a later spec replaced it before it was ready"),
             Reason::ScaledDown { replicas } => write!(f, "scaled down to {replicas}"),
-            Reason::Misplaced { because } => write!(f, "it may not be where it is: {because}"),
+            Reason::Misplaced { because } => write!(f, "it is on the wrong node: {because}"),
             Reason::ServiceRemoved => write!(f, "its service is being removed"),
             Reason::ProjectDeleted => write!(f, "its project is being deleted"),
             Reason::NodeLost { node } => write!(f, "node {node} is lost"),
             Reason::NodeCameBack { node } => write!(f, "node {node} came back before the replacement was ready"),
-            Reason::KeptFailing { failures } => write!(f, "it failed {failures} times in a row where it was"),
+            Reason::KeptFailing { failures } => write!(f, "it failed {failures} times in a row on its node"),
             Reason::LeaseExpired => write!(f, "silent for longer than its lease"),
             Reason::HeardAgain => write!(f, "heard again"),
             Reason::DependencyMet { dependency, condition } => {
@@ -196,7 +196,7 @@ impl fmt::Display for Reason {
             Reason::DependencyAbsent { dependency } => write!(f, "`{dependency}` is not there and not required"),
             Reason::NothingLeft => write!(f, "its last task has gone"),
             Reason::Unreferenced => write!(f, "nothing refers to it any more"),
-            Reason::StoppedBefore => write!(f, "its stop was confirmed before"),
+            Reason::StoppedBefore => write!(f, "its task has already stopped"),
             Reason::NeverMade => write!(f, "this cluster's state does not know it; kept until an operator decides"),
             Reason::ContainerGone => write!(f, "the container is gone"),
         }

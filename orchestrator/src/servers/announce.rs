@@ -31,11 +31,11 @@ pub(super) async fn take(
     let request = request.into_inner();
     let id: ServerId = request.id.parse().map_err(|e| Status::invalid_argument(format!("id: {e}")))?;
     if *call.caller() != Caller::Server(id) {
-        return Err(Status::permission_denied(format!("server {id} is not who says so")));
+        return Err(Status::permission_denied(format!("only server {id} may announce its own details")));
     }
     let texts = [&request.hostname, &request.peers, &request.operators, &request.program];
     if texts.into_iter().chain(&request.sealing_keys).any(|text| text.len() > TEXT_MAX) {
-        return Err(Status::invalid_argument(format!("a text is longer than {TEXT_MAX} bytes")));
+        return Err(Status::invalid_argument(format!("a field is longer than {TEXT_MAX} bytes")));
     }
     if request.sealing_keys.len() > KEYS_MAX {
         return Err(Status::invalid_argument(format!("more than {KEYS_MAX} keys")));
@@ -79,7 +79,7 @@ pub async fn announce(
             match say(&raft, &peers, &info, &leads, &known).await {
                 Ok(()) => last_problem.clear(),
                 Err(problem) if problem != last_problem => {
-                    tracing::warn!(problem, "the cluster does not take up this server yet");
+                    tracing::warn!(problem, "cannot register this server with the leader; retrying");
                     last_problem = problem;
                 }
                 Err(_) => {}
@@ -142,7 +142,7 @@ async fn ask(peers: &Peers, address: &str, info: &ServerInfo) -> Result<(), Stri
     match tokio::time::timeout(ANSWER_WITHIN, client.announce(request)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(status)) if status.code() == Code::Unauthenticated => {
-            Err(format!("{}; this server is no member any more", status.message()))
+            Err(format!("{}; this server is no longer a member", status.message()))
         }
         Ok(Err(status)) => Err(proto::peer::explain_status(&status)),
         Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),

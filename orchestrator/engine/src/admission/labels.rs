@@ -19,7 +19,7 @@ pub fn admit(
     let most = (present.len() + gained).saturating_sub(lost).max(set.len()).max(remove.len());
     if most > NODE_LABELS_MAX {
         let message = format!("{most} labels, at most {NODE_LABELS_MAX} are allowed on a node");
-        return vec![problem("labels", &message, "remove some that nothing asks for: `ctl node label NODE KEY-`")];
+        return vec![problem("labels", &message, "remove unused ones: `ctl node label NODE KEY-`")];
     }
     let mut problems: Vec<FieldProblem> = set.keys().chain(remove).filter_map(|key| wrong_key(key)).collect();
     problems.extend(set.iter().filter_map(|(key, value)| wrong_value(key, value)));

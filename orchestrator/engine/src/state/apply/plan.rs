@@ -25,7 +25,7 @@ pub(super) fn apply_plan(state: &mut State, plan: &Plan) -> Outcome {
     let before = state.clone();
     for (index, planned) in plan.changes.iter().enumerate() {
         let held = planned.requires.iter().all(|r| holds(&before, r));
-        let made = if held { make(state, planned) } else { Err("what it relied on has changed") };
+        let made = if held { make(state, planned) } else { Err("its preconditions have changed") };
         match made {
             Ok(()) => accepted += 1,
             Err(why) => rejected.push((u32::try_from(index).unwrap_or(u32::MAX), why.to_owned())),
@@ -96,7 +96,7 @@ fn create_task(
     }
     let before = succeeds.and_then(|id| state.tasks.get(&id));
     if succeeds.is_some() && before.is_none() {
-        return Err("what it takes the place of is gone already");
+        return Err("the task it replaces is gone already");
     }
     if placement::fits_now(state, &service, &host, before.map(|t| &**t)).is_err() {
         return Err("the node cannot hold it any more");
@@ -218,7 +218,7 @@ fn latch_gate(state: &mut State, key: &ServiceKey, dependency: &ServiceName, rea
 fn mark(state: &mut State, id: NodeId, up: bool, reason: &Reason) -> Result<(), Refused> {
     let node = state.nodes.get(&id).ok_or("it is gone already")?;
     if node.is_up() == up {
-        return Err("it is so already");
+        return Err("the node is in that state already");
     }
     let mut node = (**node).clone();
     node.reachability =
