@@ -55,37 +55,24 @@ pub enum Command {
         /// Remove services that the spec does not name.
         prune: bool,
     },
+    /// Stops all services of a project, then removes it.
     DeleteProject {
         project: ProjectName,
         /// Also remove the project's volumes.
         volumes: bool,
     },
-    DeleteService {
-        service: ServiceKey,
-    },
+    /// Removes one service from its project, as a new release.
+    DeleteService { service: ServiceKey },
     /// Sets the number of replicas.
-    ScaleService {
-        service: ServiceKey,
-        replicas: u32,
-    },
+    ScaleService { service: ServiceKey, replicas: u32 },
     /// Raises the State version once all servers support it, enabling the commands that need it.
-    RaiseVersion {
-        to: u32,
-    },
+    RaiseVersion { to: u32 },
     /// Pauses, resumes or undoes a service's rollout.
-    SteerRollout {
-        service: ServiceKey,
-        how: Steer,
-    },
+    SteerRollout { service: ServiceKey, how: Steer },
     /// Registers a new node, or updates the details of a known one.
-    RegisterNode {
-        info: NodeInfo,
-    },
+    RegisterNode { info: NodeInfo },
     /// Task statuses reported by a node's agent.
-    ReportStatuses {
-        node: NodeId,
-        reports: Vec<(TaskId, TaskStatus)>,
-    },
+    ReportStatuses { node: NodeId, reports: Vec<(TaskId, TaskStatus)> },
     /// Pins a service's image to the one that a running task uses, unless it is already pinned.
     SettleImage {
         task: TaskId,
@@ -95,26 +82,18 @@ pub enum Command {
         digest: String,
     },
     /// Node conditions reported by its agent.
-    ReportConditions {
-        node: NodeId,
-        conditions: NodeConditions,
-    },
+    ReportConditions { node: NodeId, conditions: NodeConditions },
     /// Applies a plan computed by `reconcile`.
-    ApplyPlan {
-        plan: Plan,
-    },
+    ApplyPlan { plan: Plan },
     /// Stores the cluster's CA, which the leader generates. Accepted only once.
-    FoundAuthority {
-        authority: Authority,
-    },
+    FoundAuthority { authority: Authority },
+    /// Stores a new join token.
     PutToken {
         /// A join token, with only the hash of its secret.
         token: Token,
     },
     /// Deletes a join token.
-    RevokeToken {
-        id: u64,
-    },
+    RevokeToken { id: u64 },
     /// Enrols an agent, operator or server with a join token.
     Enrol {
         token: u64,
@@ -126,29 +105,17 @@ pub enum Command {
         key: Vec<u8>,
     },
     /// Revokes the identity of an agent or operator.
-    RevokeIdentity {
-        subject: Subject,
-    },
+    RevokeIdentity { subject: Subject },
     /// Only writes an audit record, for a secret access or a denied call.
-    NoteAccess {
-        note: AuditNote,
-    },
+    NoteAccess { note: AuditNote },
     /// Records a server's announced addresses, version and key ids.
-    PutServer {
-        info: ServerInfo,
-    },
+    PutServer { info: ServerInfo },
     /// Records that an operator promoted a server. The voter set itself is Raft membership, not State.
-    PromoteServer {
-        id: ServerId,
-    },
+    PromoteServer { id: ServerId },
     /// A server is removed for good.
-    RemoveServer {
-        id: ServerId,
-    },
+    RemoveServer { id: ServerId },
     /// Starts a sealing key rotation to key `to`, or changes its target while the new key is not yet in use.
-    BeginKeyRotation {
-        to: String,
-    },
+    BeginKeyRotation { to: String },
     /// Switches encryption to the new sealing key, once every server has it.
     UseNewKey {
         to: String,
@@ -179,9 +146,7 @@ pub enum Command {
         expected: Option<Revision>,
     },
     /// Removes a node that is down or has no tasks.
-    RemoveNode {
-        node: NodeId,
-    },
+    RemoveNode { node: NodeId },
 }
 
 /// The kind of identity being enrolled.
@@ -197,7 +162,7 @@ pub enum Enrolling {
 }
 
 impl Command {
-    /// What a node says of its tasks, for a State of this version: an earlier one has no place for volumes without a name.
+    /// Builds `ReportStatuses`, dropping anonymous volumes if this State version does not support them.
     pub fn report_statuses(node: NodeId, mut reports: Vec<(TaskId, TaskStatus)>, version: u32) -> Command {
         if version < SLOT_VOLUMES {
             reports.iter_mut().for_each(|(_, status)| status.volumes.clear());

@@ -38,11 +38,8 @@ pub struct Planned {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
-    CreateTask {
-        service: ServiceKey,
-        slot: Slot,
-        node: NodeId,
-    },
+    /// Creates a task that starts right away.
+    CreateTask { service: ServiceKey, slot: Slot, node: NodeId },
     /// Creates a task that pulls its image but does not start, because its predecessor still runs.
     PrepareTask {
         service: ServiceKey,
@@ -52,9 +49,7 @@ pub enum Change {
         succeeds: TaskId,
     },
     /// A prepared task starts.
-    RunTask {
-        task: TaskId,
-    },
+    RunTask { task: TaskId },
     /// Asks a task to stop. It leaves State when its stop is confirmed.
     StopTask {
         task: TaskId,
@@ -71,60 +66,34 @@ pub enum Change {
         cause: String,
     },
     /// Records that a slot is due for an update but unschedulable, which starts its deadline.
-    HoldSlot {
-        service: ServiceKey,
-        slot: Slot,
-    },
+    HoldSlot { service: ServiceKey, slot: Slot },
     /// Restores every service that the failed release changed, as a new release.
     RollBack {
         /// The service whose rollout failed.
         service: ServiceKey,
     },
     /// A rollout waits for an operator.
-    PauseRollout {
-        service: ServiceKey,
-    },
+    PauseRollout { service: ServiceKey },
     /// Marks a rollout as failed without rolling back.
-    FailRollout {
-        service: ServiceKey,
-    },
+    FailRollout { service: ServiceKey },
     /// A rollout is over.
-    FinishRollout {
-        service: ServiceKey,
-    },
+    FinishRollout { service: ServiceKey },
     /// Records that a `depends_on` condition was met. It is not checked again in this generation.
-    LatchGate {
-        service: ServiceKey,
-        dependency: ServiceName,
-    },
+    LatchGate { service: ServiceKey, dependency: ServiceName },
     /// A node is lost.
-    MarkDown {
-        node: NodeId,
-    },
+    MarkDown { node: NodeId },
     /// A lost node sends heartbeats again.
-    MarkUp {
-        node: NodeId,
-    },
+    MarkUp { node: NodeId },
     /// A service whose last task has gone leaves State.
-    ForgetService {
-        service: ServiceKey,
-    },
+    ForgetService { service: ServiceKey },
     /// A project whose last service has gone leaves State.
-    ForgetProject {
-        project: ProjectName,
-    },
+    ForgetProject { project: ProjectName },
     /// A volume is to be removed by its node.
-    RemoveVolume {
-        volume: VolumeKey,
-    },
+    RemoveVolume { volume: VolumeKey },
     /// A removed volume leaves State.
-    ForgetVolume {
-        volume: VolumeKey,
-    },
+    ForgetVolume { volume: VolumeKey },
     /// Deletes an unreferenced config or secret.
-    ForgetBlob {
-        digest: BlobDigest,
-    },
+    ForgetBlob { digest: BlobDigest },
     /// Decides what to do with an orphan: a container with Wherry's labels that is not assigned to the node.
     JudgeStranger {
         node: NodeId,
@@ -195,7 +164,7 @@ impl Plan {
         self.changes.is_empty()
     }
 
-    /// The State version that knows all its reasons. Every release knows every `Change`; a new one must count here.
+    /// The minimum State version for this plan's reasons. A new `Change` variant must be accounted for here too.
     pub fn version(&self) -> u32 {
         self.changes.iter().map(|p| p.reason.version()).max().unwrap_or(FIRST_VERSION)
     }

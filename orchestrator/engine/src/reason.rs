@@ -19,28 +19,19 @@ pub enum Reason {
     /// The container's spec changed; the old one must stop first.
     SpecChangedStopFirst,
     /// The spec changed; the new task pulls its image while the old one runs, and starts after that one stops.
-    Prepares {
-        because: StopFirst,
-    },
+    Prepares { because: StopFirst },
     /// The task being replaced has stopped.
     PredecessorStopped,
     /// A task of the new spec failed.
     NewTaskFailed,
     /// A task of the new spec was started and did not get ready.
-    NotReadyInTime {
-        ms: u64,
-    },
+    NotReadyInTime { ms: u64 },
     /// No node could hold a task of the new spec.
-    NotPlacedInTime {
-        ms: u64,
-    },
+    NotPlacedInTime { ms: u64 },
     /// The slot is due for an update, but its new task is unschedulable.
     NoNodeNow,
     /// More slots failed than `max_failure_ratio` allows.
-    TooManyFailed {
-        failed: u32,
-        allowed: u32,
-    },
+    TooManyFailed { failed: u32, allowed: u32 },
     /// Those slots that did not fail are done.
     OthersDone,
     /// Every slot is done.
@@ -51,28 +42,21 @@ pub enum Reason {
         without_node: u32,
     },
     /// Its successor is ready.
-    Superseded {
-        by: TaskId,
-    },
+    Superseded { by: TaskId },
     /// Its spec was replaced by a later one before it became ready.
     NeverReady,
     /// Fewer replicas are wanted.
-    ScaledDown {
-        replicas: u32,
-    },
+    ScaledDown { replicas: u32 },
     /// A global service's task is on an ineligible node, or in another node's slot.
-    Misplaced {
-        because: String,
-    },
+    Misplaced { because: String },
+    /// The task's service was deleted or pruned.
     ServiceRemoved,
+    /// The project of the task or volume is being deleted.
     ProjectDeleted,
-    NodeLost {
-        node: NodeId,
-    },
+    /// The task's node is marked down.
+    NodeLost { node: NodeId },
     /// The lost node came back before the replacement was ready.
-    NodeCameBack {
-        node: NodeId,
-    },
+    NodeCameBack { node: NodeId },
     /// The task failed repeatedly on its node.
     KeptFailing {
         /// Failures in a row.
@@ -83,14 +67,9 @@ pub enum Reason {
     /// A lost node sends heartbeats again.
     HeardAgain,
     /// A dependency's condition is met.
-    DependencyMet {
-        dependency: ServiceName,
-        condition: DependencyCondition,
-    },
+    DependencyMet { dependency: ServiceName, condition: DependencyCondition },
     /// An optional dependency does not exist.
-    DependencyAbsent {
-        dependency: ServiceName,
-    },
+    DependencyAbsent { dependency: ServiceName },
     /// The last task of a service or project being deleted has stopped.
     NothingLeft,
     /// Nothing refers to it any more.
@@ -99,6 +78,7 @@ pub enum Reason {
     StoppedBefore,
     /// An orphaned container has a task id that State does not account for; it is kept for an operator to decide.
     NeverMade,
+    /// An orphaned container no longer exists.
     ContainerGone,
 }
 

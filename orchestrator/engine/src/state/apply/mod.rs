@@ -126,7 +126,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
     }
 }
 
-/// Never lowers it.
+/// Raises the State version; never lowers it.
 fn raise_version(state: &mut State, to: u32) -> Outcome {
     if to > STATE_VERSION {
         return Outcome::Rejected(Rejection::TooNew { needed: to, present: STATE_VERSION });

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::State;
 use crate::model::{Earlier, Rollout, RolloutState, Service};
 
-/// The rollout of a change that an apply makes; `None`: no task of an earlier spec is there.
+/// The service's rollout after an apply; `None` if a service being removed returns and has no outdated tasks.
 /// `replaces`: containers are replaced.
 pub(super) fn begun(
     state: &State,
