@@ -2,6 +2,7 @@
 //!
 //! The caller decides what a failure means. Called by the worker's steps and by `halt`.
 
+use proto::cause::POST_START;
 use proto::limits::POST_START_MAX_MS;
 use proto::spec::Hook;
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ pub async fn post_start(
     hooks: &[Hook],
 ) -> Result<Option<String>, RuntimeError> {
     for hook in hooks {
-        if let Some(why) = failure("post_start", hook, runtime.run_hook(container, hook, POST_START_MAX_MS).await)? {
+        if let Some(why) = failure(POST_START, hook, runtime.run_hook(container, hook, POST_START_MAX_MS).await)? {
             return Ok(Some(why));
         }
     }

@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use prost::Message;
 use proto::id::RequestId;
 use proto::peer::Remote;
+use proto::states::NodeState;
 use proto::v1::{self, control_client::ControlClient};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -81,7 +82,7 @@ impl Client {
         let patient = std::mem::replace(&mut client.read_deadline, Duration::from_secs(2));
         let snapshot = client.snapshot("", 0).await.map_err(|e| e.to_string())?;
         client.read_deadline = patient;
-        if snapshot.nodes.iter().any(|n| n.state == "ready") {
+        if snapshot.nodes.iter().any(|n| n.state() == Some(NodeState::Ready)) {
             return Ok(client);
         }
         let reason = snapshot.nodes.iter().map(|n| n.reason.clone()).find(|r| !r.is_empty());

@@ -4,6 +4,7 @@
 
 pub mod assignment;
 pub mod build;
+pub mod cause;
 pub mod chain;
 pub mod convert;
 pub mod digest;
@@ -26,6 +27,7 @@ pub mod ranges;
 mod redacted;
 pub mod revision;
 pub mod spec;
+pub mod states;
 pub mod task_state;
 
 /// Request metadata for `Control.GetSnapshot`: answer from the local State, even if stale, instead of the leader's.

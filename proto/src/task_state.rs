@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::cause::Cause;
 use crate::revision::Wall;
 
 /// The lifecycle phase of a task's container. Only moves forward within one incarnation (start attempt).
@@ -128,19 +129,17 @@ impl TaskStatus {
         self.phase == Phase::Running && matches!(self.health, Health::None | Health::Healthy)
     }
 
-    /// Whether `message` describes a `post_start` hook rather than a health check.
-    pub fn is_about_hooks(&self) -> bool {
-        self.message.starts_with("post_start")
+    pub fn cause(&self) -> Cause<'_> {
+        Cause::of(&self.message)
     }
 
     /// Explains to users why the task is unhealthy.
     pub fn unhealthy_words(&self) -> String {
-        if self.is_about_hooks() {
-            return self.message.clone();
+        match self.cause() {
+            Cause::PostStart => self.message.clone(),
+            Cause::CheckFailed(output) => format!("its health check fails: {output}"),
+            _ => format!("its health check fails: {}", self.message),
         }
-        // Strip the agent's own prefix to avoid saying it twice.
-        let cause = self.message.strip_prefix("health check failed: ").unwrap_or(&self.message);
-        format!("its health check fails: {cause}")
     }
 
     /// The restart count to display; estimated from `incarnation` if the agent reports none.

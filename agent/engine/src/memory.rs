@@ -7,6 +7,7 @@ mod fold;
 mod post_start;
 
 use proto::assignment::{Assignment, AssignmentSet, Desired};
+use proto::cause::CHECK_FAILED;
 use proto::id::TaskId;
 use proto::limits::RESTART_BACKOFF_RESET_MS;
 use proto::revision::{Epoch, Revision, Time, Wall};
@@ -247,7 +248,7 @@ impl Memory {
         let health = task.with_hooks(assignment, task.history.health);
         let message = match (sample.passed, task.history.health) {
             (true, _) => task.words_of_hooks(assignment).to_owned(),
-            (false, Health::Unhealthy) => format!("health check failed: {}", sample.output),
+            (false, Health::Unhealthy) => format!("{CHECK_FAILED}{}", sample.output),
             (false, _) => task.status.message.clone(),
         };
         task.change(|status| {

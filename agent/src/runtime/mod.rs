@@ -11,6 +11,7 @@ pub mod translate;
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use proto::assignment::{Assignment, NodeNetwork};
+use proto::cause::NOT_PULLED;
 use proto::id::{ClusterId, NodeId, TaskId};
 use proto::needs::Lack;
 use proto::revision::{Epoch, Wall};
@@ -154,7 +155,7 @@ pub enum RuntimeError {
     /// Only for an explicit 404 about the requested object itself.
     #[error("{what} does not exist")]
     NotFound { what: String },
-    #[error("image `{image}` cannot be pulled: {cause}")]
+    #[error("image `{image}` {NOT_PULLED}: {cause}")]
     Pull { image: String, cause: String },
     /// The spec needs a privilege or Docker feature that this node lacks. Detected before calling Docker.
     #[error("{lack}")]

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use proto::id::ServiceName;
 use proto::spec::{DependencyCondition, HealthSpec, ProjectSpec, RestartPolicy, ServiceSpec};
+use proto::states::{ServiceChange, VolumeState};
 use proto::v1;
 
 use super::readiness::WaitGoal;
@@ -72,7 +73,8 @@ pub async fn send(
         session.terminal.say(&paint(DIM, &format!("not waiting; see `{ctl} ps -p {}`", spec.name)));
         return Ok(Exit::Done);
     }
-    let changed = answer.services.iter().filter(|s| matches!(s.change.as_str(), "created" | "replaced"));
+    let changed =
+        answer.services.iter().filter(|s| matches!(s.change(), Some(ServiceChange::Created | ServiceChange::Replaced)));
     let changed: BTreeSet<String> = changed.map(|s| s.service.clone()).collect();
     let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(&spec, &answer) };
     let ended = wait::until(&mut session.terminal, client, goal, waiting.timeout).await?;
@@ -88,8 +90,12 @@ pub async fn send(
 }
 
 fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {
-    let removed: BTreeSet<String> =
-        answer.services.iter().filter(|s| s.change == "removed").map(|s| s.service.clone()).collect();
+    let removed: BTreeSet<String> = answer
+        .services
+        .iter()
+        .filter(|s| s.change() == Some(ServiceChange::Removed))
+        .map(|s| s.service.clone())
+        .collect();
     WaitGoal {
         project: spec.name.to_string(),
         revision: answer.revision,
@@ -121,9 +127,9 @@ fn say_changes(session: &mut Session, spec: &ProjectSpec, answer: &v1::ApplyProj
     session.terminal.line(&head)?;
     let width = answer.services.iter().map(|s| s.service.len()).max().unwrap_or(0);
     for change in &answer.services {
-        let style = match change.change.as_str() {
-            "created" => GOOD,
-            "unchanged" => DIM,
+        let style = match change.change() {
+            Some(ServiceChange::Created) => GOOD,
+            Some(ServiceChange::Unchanged) => DIM,
             _ => MOVING,
         };
         session.terminal.line(&format!("  {:width$}  {}", change.service, paint(style, &change.change)))?;
@@ -152,7 +158,9 @@ fn show_result(session: &mut Session, snapshot: &v1::Snapshot) -> Result<(), Fai
 fn say_unnamed_volumes(session: &mut Session, spec: &ProjectSpec, snapshot: &v1::Snapshot, changed: &BTreeSet<String>) {
     let is_told = |v: &&v1::Volume| {
         let service = v.service.as_ref().filter(|key| key.project == spec.name.as_str());
-        v.slot == 1 && v.state == "in-use" && service.is_some_and(|key| changed.contains(&key.service))
+        v.slot == 1
+            && v.state() == Some(VolumeState::InUse)
+            && service.is_some_and(|key| changed.contains(&key.service))
     };
     for volume in snapshot.volumes.iter().filter(is_told) {
         let service = volume.service.as_ref().map(|key| key.service.as_str()).unwrap_or_default();

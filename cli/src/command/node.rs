@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::states::NodeState;
 use proto::v1;
 use serde::Serialize;
 
@@ -39,7 +40,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let snapshot = client.snapshot("", 0).await?;
     let node = thing::node(&args.node, &snapshot)?;
     let info = node.info.clone().unwrap_or_default();
-    let is_lost = node.state == "down";
+    let is_lost = node.state() == Some(NodeState::Down);
     let on_it = snapshot.volumes.iter().filter(|volume| volume.node == info.id);
     let volumes: Vec<String> = on_it.map(|volume| format!("{}/{}", volume.project, volume.name)).collect();
     let also = match volumes.as_slice() {

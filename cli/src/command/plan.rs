@@ -3,6 +3,7 @@
 //! Changes nothing, and any server can answer. The server simulates the apply on a copy of its state.
 
 use proto::spec::ProjectSpec;
+use proto::states::ServiceChange;
 use proto::v1;
 
 use super::submit;
@@ -44,7 +45,7 @@ fn show(
         Format::Yaml => to_yaml(&json::Plan::of(project, answer)),
         Format::Name => {
             let applied = answer.apply.clone().unwrap_or_default();
-            let changed = applied.services.iter().filter(|s| s.change != "unchanged");
+            let changed = applied.services.iter().filter(|s| s.change() != Some(ServiceChange::Unchanged));
             changed.map(|s| format!("{project}/{}\n", s.service)).collect()
         }
         Format::Table => page(project, answer, PlanDetail::Within(session.terminal.width)),

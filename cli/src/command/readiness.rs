@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::cause::Cause;
+use proto::states::{NodeState, RolloutStatus, ServiceState, TaskState};
 use proto::v1;
 
 use crate::output::progress::Line;
@@ -152,7 +154,7 @@ impl Judge {
             let service = self.service(snapshot, name);
             let gone = service.is_none() && tasks == 0;
             // If a lost node blocks the removal, show that as the reason.
-            let waits_for = service.map(|s| s.reason.as_str()).filter(|reason| reason.starts_with("waits for node"));
+            let waits_for = service.map(|s| s.reason.as_str()).filter(|reason| Cause::of(reason) == Cause::LostNode);
             let mut removed = match waits_for {
                 Some(reason) => line(name, "waiting", String::new(), reason),
                 None => line(name, if gone { "removed" } else { "stopping" }, String::new(), ""),
@@ -166,7 +168,7 @@ impl Judge {
     fn line(&self, snapshot: &v1::Snapshot, service: &v1::Service, now_ms: u64) -> Line {
         let name = &service.key.as_ref().expect("found by its key").service;
         let settled = self.settled(snapshot, name, now_ms);
-        let complete = service.state == "complete";
+        let complete = service.state() == Some(ServiceState::Complete);
         let ready = service.ready.min(service.replicas);
         let count = if complete { String::new() } else { format!("{ready}/{}", service.replicas) };
         let reason = if settled { "" } else { service.reason.as_str() };
@@ -180,11 +182,13 @@ impl Judge {
         let back: Vec<(&v1::Service, &v1::Rollout)> =
             services.filter_map(|s| Some((s, s.rollout.as_ref().filter(|r| r.failed_release == mine)?))).collect();
         let (_, first) = *back.first()?;
-        if let Some((service, rollout)) = back.iter().find(|(_, r)| matches!(r.state.as_str(), "failed" | "paused")) {
+        if let Some((service, rollout)) =
+            back.iter().find(|(_, r)| matches!(r.state(), Some(RolloutStatus::Failed | RolloutStatus::Paused)))
+        {
             let words = format!("release {mine} failed, and so did the rollback: {}", rollout.cause);
             return Some(Verdict::Failed(vec![self.about(snapshot, service, words, rollout.log.clone())]));
         }
-        if back.iter().any(|(_, r)| r.state != "rolled-back") {
+        if back.iter().any(|(_, r)| r.state() != Some(RolloutStatus::RolledBack)) {
             return Some(Verdict::Wait);
         }
         let blamed = first.cause.split('.').next().unwrap_or_default();
@@ -199,9 +203,9 @@ impl Judge {
         let services = self.goal.services.keys().filter_map(|name| self.service(snapshot, name));
         let stuck = services.filter_map(|service| {
             let rollout = service.rollout.as_ref()?;
-            let words = match rollout.state.as_str() {
-                "paused" => format!("its rollout is paused: {}", rollout.cause),
-                "failed" => format!("its rollout failed: {}", rollout.cause),
+            let words = match rollout.state() {
+                Some(RolloutStatus::Paused) => format!("its rollout is paused: {}", rollout.cause),
+                Some(RolloutStatus::Failed) => format!("its rollout failed: {}", rollout.cause),
                 _ => return None,
             };
             Some(self.about(snapshot, service, words, rollout.log.clone()))
@@ -211,7 +215,8 @@ impl Judge {
 
     fn about(&self, snapshot: &v1::Snapshot, service: &v1::Service, reason: String, log: Vec<String>) -> Trouble {
         let name = service.key.as_ref().map(|k| k.service.clone()).unwrap_or_default();
-        let old_ready = self.tasks(snapshot, &name).filter(|t| t.outdated && t.state == "ready").count();
+        let old_ready =
+            self.tasks(snapshot, &name).filter(|t| t.outdated && t.state() == Some(TaskState::Ready)).count();
         Trouble { subject: format!("{}/{name}", self.goal.project), reason, log, old_ready }
     }
 
@@ -220,7 +225,9 @@ impl Judge {
         let name = &self.goal.project;
         match (project, self.goal.release) {
             (None, _) => Some(format!("the project `{name}` was deleted meanwhile")),
-            (Some(p), _) if p.state == "deleting" => Some(format!("the project `{name}` is being deleted")),
+            (Some(p), _) if p.state() == Some(ServiceState::Deleting) => {
+                Some(format!("the project `{name}` is being deleted"))
+            }
             (Some(p), Some(mine)) if p.release > mine => {
                 Some(format!("release {} of `{name}` was applied meanwhile", p.release))
             }
@@ -242,12 +249,12 @@ impl Judge {
 
     /// The service's tasks that are up to date and not being stopped.
     fn current<'a>(&self, snapshot: &'a v1::Snapshot, name: &str) -> impl Iterator<Item = &'a v1::Task> {
-        self.tasks(snapshot, name).filter(|t| !t.outdated && t.desired != "stop")
+        self.tasks(snapshot, name).filter(|t| !t.outdated && t.is_wanted())
     }
 
     fn note_ready(&mut self, snapshot: &v1::Snapshot, now_ms: u64) {
         let seen: BTreeSet<(u64, u32)> =
-            snapshot.tasks.iter().filter(|t| t.state == "ready").map(incarnation).collect();
+            snapshot.tasks.iter().filter(|t| t.state() == Some(TaskState::Ready)).map(incarnation).collect();
         self.ready_since.retain(|key, _| seen.contains(key));
         for key in seen {
             self.ready_since.entry(key).or_insert(now_ms);
@@ -257,7 +264,7 @@ impl Judge {
     /// A ready task counts once its check succeeded, or, without a check, once it has run for a moment.
     fn holds(&self, task: &v1::Task, at_unix_ms: u64, now_ms: u64) -> bool {
         let Some(status) = &task.status else { return false };
-        if task.state != "ready" {
+        if task.state() != Some(TaskState::Ready) {
             return false;
         }
         let of_last_run = self.goal.cluster_since_unix_ms.zip(status.started_at_unix_ms).is_some_and(|(s, at)| at < s);
@@ -293,7 +300,7 @@ impl Judge {
         if service.replicas != *wanted || service.global && *wanted == 0 {
             return false;
         }
-        if service.state == "complete" {
+        if service.state() == Some(ServiceState::Complete) {
             return true;
         }
         if *wanted == 0 {
@@ -303,7 +310,8 @@ impl Judge {
         if self.goal.once.contains(name) && self.current(snapshot, name).any(is_young) {
             return false;
         }
-        let counts = service.state == "running" && service.ready >= *wanted && service.current >= *wanted;
+        let counts =
+            service.state() == Some(ServiceState::Running) && service.ready >= *wanted && service.current >= *wanted;
         let ports = service.ports.iter().all(is_published);
         counts && ports && self.current(snapshot, name).all(|t| self.holds(t, snapshot.at_unix_ms, now_ms))
     }
@@ -314,11 +322,16 @@ impl Judge {
         for name in self.goal.services.keys() {
             let Some(service) = self.service(snapshot, name) else { continue };
             // During a rollout the server decides whether it has failed.
-            if service.rollout.as_ref().is_some_and(|r| matches!(r.state.as_str(), "running" | "rolling-back")) {
+            if service
+                .rollout
+                .as_ref()
+                .is_some_and(|r| matches!(r.state(), Some(RolloutStatus::Running | RolloutStatus::RollingBack)))
+            {
                 continue;
             }
             let subject = format!("{}/{name}", self.goal.project);
-            let old_ready = self.tasks(snapshot, name).filter(|t| t.outdated && t.state == "ready").count();
+            let old_ready =
+                self.tasks(snapshot, name).filter(|t| t.outdated && t.state() == Some(TaskState::Ready)).count();
             let about = |subject: String, reason: &str| Trouble {
                 subject,
                 reason: reason.to_owned(),
@@ -330,7 +343,9 @@ impl Judge {
             }
             if service.unplaced > 0 {
                 found.push((Kind::Unplaceable, about(subject.clone(), &service.reason)));
-            } else if service.state == "failed" && self.current(snapshot, name).all(|t| t.state != "failed") {
+            } else if service.state() == Some(ServiceState::Failed)
+                && self.current(snapshot, name).all(|t| t.state() != Some(TaskState::Failed))
+            {
                 found.push((Kind::Ended, about(subject.clone(), &service.reason)));
             }
             let port = service.ports.iter().find(|p| !p.problem.is_empty());
@@ -342,9 +357,9 @@ impl Judge {
 
     /// Whether the service is still starting or updating without failures, so that others may be waiting for it.
     fn moves(&self, snapshot: &v1::Snapshot, name: &str) -> bool {
-        let crashes = self.current(snapshot, name).any(|t| failures(t) > 0 || t.state == "failed");
-        let state = self.service(snapshot, name).map_or("starting", |s| s.state.as_str());
-        !crashes && matches!(state, "starting" | "updating")
+        let crashes = self.current(snapshot, name).any(|t| failures(t) > 0 || t.state() == Some(TaskState::Failed));
+        let state = self.service(snapshot, name).map_or(Some(ServiceState::Starting), |s| s.state());
+        !crashes && matches!(state, Some(ServiceState::Starting | ServiceState::Updating))
     }
 
     fn of_task(
@@ -363,7 +378,7 @@ impl Judge {
             return Vec::new();
         }
         if status.phase() == v1::Phase::Failed {
-            let pull = status.message.contains("cannot be pulled") || words.contains("cannot be pulled");
+            let pull = [Cause::of(&status.message), Cause::of(words)].contains(&Cause::ImagePull);
             let kind = if pull { Kind::Pull } else { Kind::Prepare };
             return vec![(kind, trouble(words.to_owned()))];
         }
@@ -372,7 +387,11 @@ impl Judge {
             let both = [(Kind::CrashAlone, told.clone()), (Kind::Crash, told)];
             return both.into_iter().skip(usize::from(!alone)).collect();
         }
-        if task.state == "failed" { vec![(Kind::Ended, trouble(words.to_owned()))] } else { Vec::new() }
+        if task.state() == Some(TaskState::Failed) {
+            vec![(Kind::Ended, trouble(words.to_owned()))]
+        } else {
+            Vec::new()
+        }
     }
 
     /// Returns the problems that have lasted long enough to count, and forgets those that have cleared.
@@ -439,7 +458,7 @@ fn crash_words(status: &v1::TaskStatus, words: &str) -> String {
 
 fn no_node(snapshot: &v1::Snapshot) -> Option<Trouble> {
     let problem = |n: &v1::Node| n.conditions.as_ref().map_or(String::new(), |c| c.engine_problem.clone());
-    if snapshot.nodes.iter().any(|n| n.state == "ready" && problem(n).is_empty()) {
+    if snapshot.nodes.iter().any(|n| n.state() == Some(NodeState::Ready) && problem(n).is_empty()) {
         return None;
     }
     let words = snapshot.nodes.iter().map(|n| if n.reason.is_empty() { problem(n) } else { n.reason.clone() });

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::states::{RolloutStatus, SlotState};
 use proto::v1;
 
 use super::readiness::WaitGoal;
@@ -60,8 +61,8 @@ async fn status(session: &mut Session, args: &RolloutShowArgs) -> Result<Exit, F
     session.terminal.print(&text)?;
     if matches!(args.output.format, Format::Table | Format::Wide) {
         let (ctl, name) = (session.ctl(), full(&service.key.clone().unwrap_or_default()));
-        let more = match service.rollout.as_ref().map_or("", |r| r.state.as_str()) {
-            "" | "done" | "rolled-back" => format!("rollout history {name}"),
+        let more = match service.rollout.as_ref().map_or(Some(RolloutStatus::Done), |r| r.state()) {
+            Some(RolloutStatus::Done | RolloutStatus::RolledBack) => format!("rollout history {name}"),
             _ => format!("why {name}"),
         };
         session.terminal.say(&format!("\n{} {ctl} {more}", paint(DIM, "more:")));
@@ -80,7 +81,7 @@ fn status_text(snapshot: &v1::Snapshot, service: &v1::Service, width: Option<usi
     let Some(rollout) = &service.rollout else {
         return format!("{head} has no rollout: it is unchanged since it was first applied\n");
     };
-    let done = rollout.slots.iter().filter(|s| s.state == "done").count();
+    let done = rollout.slots.iter().filter(|s| s.state() == Some(SlotState::Done)).count();
     let word = paint(crate::output::style::of_state(&rollout.state), &rollout.state);
     let mut text = format!(
         "{head} release {} {word}: {done} of {} slots done, began {} ago\n",
@@ -110,7 +111,7 @@ fn slots(snapshot: &v1::Snapshot, key: &v1::ServiceKey, rollout: &v1::Rollout) -
         let tasks: Vec<&v1::Task> =
             snapshot.tasks.iter().filter(|t| t.service.as_ref() == Some(key) && t.slot == slot.slot).collect();
         let told = |old: bool| {
-            let task = tasks.iter().rev().find(|t| t.outdated == old && (old || t.desired != "stop"));
+            let task = tasks.iter().rev().find(|t| t.outdated == old && (old || t.is_wanted()));
             task.map_or(Cell::from(""), |t| Cell::styled(t.state.as_str(), crate::output::style::of_state(&t.state)))
         };
         let name = format!("{}.{}", key.service, slot.slot);

@@ -2,6 +2,7 @@
 //!
 //! Starts a rotation unless one is running, and polls its progress. Only the new key's id goes to stdout.
 
+use proto::states::RotationState;
 use proto::v1;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -28,7 +29,7 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
     let interrupt = tokio::signal::ctrl_c();
     tokio::pin!(interrupt);
     let mut told = Vec::new();
-    while now.phase != "done" {
+    while now.phase() != Some(RotationState::Done) {
         let words = progress(&ctl, &now);
         if words != told {
             words.iter().for_each(|line| session.terminal.say(line));
@@ -70,11 +71,13 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
 
 /// Describes the rotation's progress.
 fn progress(ctl: &str, now: &v1::RotateSealingKeyResponse) -> Vec<String> {
-    let mut lines: Vec<String> = match now.phase.as_str() {
-        "resealing" => {
+    let mut lines: Vec<String> = match now.phase() {
+        Some(RotationState::Resealing) => {
             vec![format!("{} of {} secrets and keys are still sealed with the old key", now.left, now.contents)]
         }
-        "forgetting" => now.waits_for.iter().filter(|s| !s.away).map(|s| waits(s, "remove the old key")).collect(),
+        Some(RotationState::Forgetting) => {
+            now.waits_for.iter().filter(|s| !s.away).map(|s| waits(s, "remove the old key")).collect()
+        }
         _ if now.waits_for.is_empty() => vec!["every server has the new key".to_owned()],
         _ => now.waits_for.iter().map(|server| lacks(ctl, server)).collect(),
     };

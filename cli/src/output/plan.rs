@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::states::ServiceChange;
 use proto::v1;
 
 use super::style::{BAD, BOLD, DIM, GOOD, MOVING, PLAIN, paint};
@@ -69,17 +70,17 @@ impl Page {
     fn services(&mut self, answer: &v1::PlanProjectResponse, applied: &v1::ApplyProjectResponse) {
         let width = applied.services.iter().map(|s| s.service.len()).max().unwrap_or(0);
         for service in &applied.services {
-            let (sign, style, word) = match service.change.as_str() {
-                "created" => ("+", GOOD, "created"),
-                "replaced" => ("~", MOVING, "replaced: new containers"),
-                "updated" => ("~", MOVING, "updated in place"),
-                "removed" => ("-", BAD, "removed"),
-                "unchanged" => (" ", DIM, "unchanged"),
-                other => ("~", MOVING, other),
+            let (sign, style, word) = match service.change() {
+                Some(ServiceChange::Created) => ("+", GOOD, "created"),
+                Some(ServiceChange::Replaced) => ("~", MOVING, "replaced: new containers"),
+                Some(ServiceChange::Updated) => ("~", MOVING, "updated in place"),
+                Some(ServiceChange::Removed) => ("-", BAD, "removed"),
+                Some(ServiceChange::Unchanged) => (" ", DIM, "unchanged"),
+                None => ("~", MOVING, service.change.as_str()),
             };
             self.line(style, &format!("  {sign} {:width$}  {word}", service.service));
             let difference = answer.differences.iter().find(|d| d.service == service.service);
-            let is_new = service.change == "created";
+            let is_new = service.change() == Some(ServiceChange::Created);
             self.fields(difference.map(|d| d.fields.as_slice()).unwrap_or_default(), is_new);
         }
     }

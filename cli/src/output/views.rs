@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use anstyle::Style;
+use proto::states::ServiceState;
 use proto::v1;
 
 use super::style;
@@ -96,7 +97,11 @@ pub fn services(snapshot: &v1::Snapshot, wide: bool) -> Table {
 
 fn ready_cell(service: &v1::Service) -> Cell {
     let enough = service.ready >= service.replicas;
-    let style = if enough || service.state == "complete" { style::PLAIN } else { style::of_state(&service.state) };
+    let style = if enough || service.state() == Some(ServiceState::Complete) {
+        style::PLAIN
+    } else {
+        style::of_state(&service.state)
+    };
     Cell::styled(format!("{}/{}", service.ready, service.replicas), style)
 }
 
@@ -110,7 +115,7 @@ pub fn tasks(snapshot: &v1::Snapshot, wide: bool) -> Table {
         let restarts = status.restarts_told();
         let container: String = status.container_id.chars().take(12).collect();
         table.row(vec![
-            Cell::styled(task_name(t), if t.outdated || t.desired == "stop" { style::DIM } else { style::PLAIN }),
+            Cell::styled(task_name(t), if t.outdated || !t.is_wanted() { style::DIM } else { style::PLAIN }),
             Cell::state(&t.state),
             t.node_name.as_str().into(),
             Cell::styled(restarts.to_string(), if restarts > 0 { style::MOVING } else { style::PLAIN }),
@@ -143,7 +148,7 @@ pub fn processes(snapshot: &v1::Snapshot, wide: bool) -> Table {
 
 /// The task's own reason, or else a problem with its node's Docker or its published ports, even if it is ready.
 fn trouble(snapshot: &v1::Snapshot, task: &v1::Task) -> String {
-    if !task.reason.is_empty() || task.desired == "stop" {
+    if !task.reason.is_empty() || !task.is_wanted() {
         return task.reason.clone();
     }
     let of_node = |n: &v1::Node| n.info.as_ref().is_some_and(|info| info.id == task.node);

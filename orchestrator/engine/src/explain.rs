@@ -3,9 +3,11 @@
 //! Pure, like the rest of the engine; `api` turns it into answers.
 
 use proto::assignment::Desired;
+use proto::cause::{Cause, WAITS_FOR_NODE};
 use proto::id::{ServiceKey, Slot};
 use proto::node::ForwardStatus;
 use proto::spec::DependencyCondition;
+use proto::states::{ServiceState, TaskState};
 use proto::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeSet;
 
@@ -26,9 +28,8 @@ pub use why::why;
 
 /// A word and why it is not the best one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Judgement {
-    /// A stable word such as `ready`.
-    pub state: &'static str,
+pub struct Judgement<S> {
+    pub state: S,
     /// One line; empty when all is well.
     pub reason: String,
 }
@@ -47,7 +48,7 @@ pub struct Explanation {
 /// What follows where nothing has to.
 const AS_ASKED: &str = "nothing; it is as asked";
 
-fn word(state: &'static str, reason: impl Into<String>) -> Judgement {
+fn word<S>(state: S, reason: impl Into<String>) -> Judgement<S> {
     Judgement { state, reason: reason.into() }
 }
 
@@ -57,28 +58,32 @@ fn if_gone(host: &str) -> String {
 }
 
 /// One task in a word.
-pub fn task(state: &State, task: &Task) -> Judgement {
+pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
     let status = &task.status;
     if let Some(node) = state.node(task.node).filter(|n| !n.is_up()) {
         let host = &node.info.hostname;
         let is_bound = state.service(&task.service).is_some_and(|service| state.is_bound(service, task));
         let waits = !task.is_wanted() || is_bound;
         let remedy = if waits { format!("; {}", if_gone(host)) } else { String::new() };
-        return word("lost", format!("node {host} was silent for longer than its lease{remedy}"));
+        return word(TaskState::Lost, format!("node {host} was silent for longer than its lease{remedy}"));
     }
     if task.desired == Desired::Stop {
-        return word("stopping", "asked to stop, not yet confirmed");
+        return word(TaskState::Stopping, "asked to stop, not yet confirmed");
     }
     match status.phase {
-        Phase::Pending => word("pending", pending_reason(state, task)),
-        Phase::Preparing => word("preparing", preparing_reason(status)),
-        Phase::Prepared => word("prepared", "its image is there; it starts once the task before it has stopped"),
-        Phase::Starting => word("starting", "its process is being started"),
+        Phase::Pending => word(TaskState::Pending, pending_reason(state, task)),
+        Phase::Preparing => word(TaskState::Preparing, preparing_reason(status)),
+        Phase::Prepared => {
+            word(TaskState::Prepared, "its image is there; it starts once the task before it has stopped")
+        }
+        Phase::Starting => word(TaskState::Starting, "its process is being started"),
         Phase::Running => running(status),
-        Phase::Exited if task.is_complete() => word("complete", ""),
-        Phase::Exited | Phase::Failed if status.retry_at.is_some() => word("backing-off", failure_words(status)),
-        Phase::Exited | Phase::Failed => word("failed", failure_words(status)),
-        Phase::Stopped => word("stopping", "stopped; waiting to be forgotten"),
+        Phase::Exited if task.is_complete() => word(TaskState::Complete, ""),
+        Phase::Exited | Phase::Failed if status.retry_at.is_some() => {
+            word(TaskState::BackingOff, failure_words(status))
+        }
+        Phase::Exited | Phase::Failed => word(TaskState::Failed, failure_words(status)),
+        Phase::Stopped => word(TaskState::Stopping, "stopped; waiting to be forgotten"),
     }
 }
 
@@ -93,13 +98,13 @@ fn preparing_reason(status: &TaskStatus) -> String {
     if status.message.is_empty() { "image and container are being prepared".to_owned() } else { status.message.clone() }
 }
 
-fn running(status: &TaskStatus) -> Judgement {
+fn running(status: &TaskStatus) -> Judgement<TaskState> {
     match status.health {
-        Health::None | Health::Healthy => word("ready", ""),
-        Health::Starting if status.is_about_hooks() => word("starting", status.message.clone()),
-        Health::Starting if status.message.is_empty() => word("starting", "no health check has succeeded yet"),
-        Health::Starting => word("starting", format!("no health check has succeeded yet: {}", status.message)),
-        Health::Unhealthy => word("unhealthy", status.unhealthy_words()),
+        Health::None | Health::Healthy => word(TaskState::Ready, ""),
+        Health::Starting if status.cause() == Cause::PostStart => word(TaskState::Starting, status.message.clone()),
+        Health::Starting if status.message.is_empty() => word(TaskState::Starting, "no health check has succeeded yet"),
+        Health::Starting => word(TaskState::Starting, format!("no health check has succeeded yet: {}", status.message)),
+        Health::Unhealthy => word(TaskState::Unhealthy, status.unhealthy_words()),
     }
 }
 
@@ -142,24 +147,24 @@ pub fn counts(state: &State, service: &Service) -> Counts {
 }
 
 /// One service in a word.
-pub fn service(state: &State, service: &Service) -> Judgement {
+pub fn service(state: &State, service: &Service) -> Judgement<ServiceState> {
     if service.removing {
-        return word("deleting", removing_reason(state, service));
+        return word(ServiceState::Deleting, removing_reason(state, service));
     }
     let counts = counts(state, service);
     let set = SlotSet::of(state, service);
     let wanted = set.count();
     if let Some(problem) = port_problem(state, &service.key) {
-        return word("degraded", problem.problem.clone());
+        return word(ServiceState::Degraded, problem.problem.clone());
     }
     if !set.has_any() {
-        return word("failed", global::nowhere(state, service));
+        return word(ServiceState::Failed, global::nowhere(state, service));
     }
     let surplus = state.tasks_of(&service.key).any(|t| !t.is_wanted());
     let is_under_way = service.rollout.as_ref().is_some_and(|r| !r.is_done());
     if counts.current_satisfied >= wanted && !has_outdated(state, service) && !surplus && !is_under_way {
         let all_complete = wanted > 0 && counts.complete >= wanted;
-        return word(if all_complete { "complete" } else { "running" }, "");
+        return word(if all_complete { ServiceState::Complete } else { ServiceState::Running }, "");
     }
     let reason = worst(state, service, &set);
     let is_failed = reason.as_ref().is_some_and(|r| r.0);
@@ -169,18 +174,18 @@ pub fn service(state: &State, service: &Service) -> Judgement {
     }
     if has_outdated(state, service) {
         let text = if text.is_empty() { "its old tasks are handing over".to_owned() } else { text };
-        return word("updating", text);
+        return word(ServiceState::Updating, text);
     }
     if counts.current == 0 && blocking_gates(service).next().is_some() {
-        return word("waiting", gate_words(state, service));
+        return word(ServiceState::Waiting, gate_words(state, service));
     }
     if counts.current_satisfied >= wanted {
-        return word("running", "");
+        return word(ServiceState::Running, "");
     }
     match (is_failed, counts.ready) {
-        (true, 0) => word("failed", text),
-        (true, _) => word("degraded", text),
-        (false, _) => word("starting", text),
+        (true, 0) => word(ServiceState::Failed, text),
+        (true, _) => word(ServiceState::Degraded, text),
+        (false, _) => word(ServiceState::Starting, text),
     }
 }
 
@@ -196,7 +201,7 @@ fn removing_reason(state: &State, service: &Service) -> String {
         Some(d) if state.tasks_of(&d.key).next().is_some() => format!("waits until `{}` has stopped", d.key.service),
         _ => match state.tasks_of(&service.key).find_map(|t| state.node(t.node).filter(|n| !n.is_up())) {
             Some(node) => {
-                format!("waits for node {0}, which is lost; {1}", node.info.hostname, if_gone(&node.info.hostname))
+                format!("{WAITS_FOR_NODE} {0}, which is lost; {1}", node.info.hostname, if_gone(&node.info.hostname))
             }
             None => "its tasks are stopping".to_owned(),
         },
@@ -217,8 +222,12 @@ fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, Strin
             Some(t) => {
                 let judged = task(state, t);
                 // One that was never ready is still starting, whatever its check says.
-                let is_sick = judged.state == "unhealthy" && (t.was_ready || t.status.is_about_hooks());
-                (is_sick || matches!(judged.state, "failed" | "backing-off" | "lost"), judged.reason)
+                let is_sick =
+                    judged.state == TaskState::Unhealthy && (t.was_ready || t.status.cause() == Cause::PostStart);
+                (
+                    is_sick || matches!(judged.state, TaskState::Failed | TaskState::BackingOff | TaskState::Lost),
+                    judged.reason,
+                )
             }
             None => match unplaceable.why(slot) {
                 Some(why) => (true, why),
@@ -306,7 +315,7 @@ pub fn gate_words(state: &State, service: &Service) -> String {
             DependencyCondition::Completed => "completed",
         };
         let key = ServiceKey { project: service.key.project.clone(), service: name.clone() };
-        let is = state.service(&key).map_or("absent", |target| self::service(state, target).state);
+        let is = state.service(&key).map_or("absent", |target| self::service(state, target).state.as_str());
         waits.push(format!("waits for `{name}` to be {condition} (it is {is})"));
     }
     waits.join("; ")

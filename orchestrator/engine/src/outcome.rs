@@ -3,6 +3,7 @@
 use proto::id::{NodeId, ProjectName, ServerId, ServiceKey, ServiceName};
 use proto::identity::Subject;
 use proto::revision::Revision;
+pub use proto::states::ServiceChange;
 use serde::{Deserialize, Serialize};
 
 use super::model::node::CLOSED_GRACE_MS;
@@ -46,32 +47,6 @@ pub enum Outcome {
     },
     /// Nothing changed.
     Rejected(Rejection),
-}
-
-/// What an apply does to one service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ServiceChange {
-    Created,
-    /// The service's containers are replaced.
-    Replaced,
-    /// The spec changes, but the containers stay.
-    Updated,
-    Unchanged,
-    Removed,
-}
-
-impl ServiceChange {
-    /// The name used in the API and in output.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            ServiceChange::Created => "created",
-            ServiceChange::Replaced => "replaced",
-            ServiceChange::Updated => "updated",
-            ServiceChange::Unchanged => "unchanged",
-            ServiceChange::Removed => "removed",
-        }
-    }
 }
 
 /// Why a command was refused.

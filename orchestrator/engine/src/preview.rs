@@ -8,6 +8,7 @@ use proto::assignment::Desired;
 use proto::id::{NodeId, ProjectName, ServiceKey, TaskId};
 use proto::revision::{Time, Wall};
 use proto::spec::{DependencyCondition, HealthSpec, RestartPolicy};
+use proto::states::ServiceState;
 use proto::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeMap;
 
@@ -153,9 +154,12 @@ impl StateCopy<'_> {
     /// Does anything of the project wait for time to pass?
     fn is_under_way(&self) -> bool {
         let word = |s: &Service| super::explain::service(&self.copy, s).state;
-        self.copy
-            .services_of(self.project)
-            .any(|s| matches!(word(s), "updating" | "rolling-back" | "starting" | "deleting"))
+        self.copy.services_of(self.project).any(|s| {
+            matches!(
+                word(s),
+                ServiceState::Updating | ServiceState::RollingBack | ServiceState::Starting | ServiceState::Deleting
+            )
+        })
     }
 
     /// Every agent reports that what it was asked for is so; false when none had anything to say.

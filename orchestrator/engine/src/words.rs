@@ -1,5 +1,6 @@
 //! Formats durations and exit statuses for users.
 
+use proto::cause::Cause;
 use proto::revision::Wall;
 use proto::task_state::TaskStatus;
 
@@ -32,7 +33,7 @@ pub(crate) fn exit_words(status: &TaskStatus) -> String {
         words.push_str(", killed for memory");
     }
     // Skip the agent's message if it only repeats the exit code.
-    let says_more = |code: i32| status.message != format!("exited with code {code}");
+    let says_more = |code: i32| status.cause() != Cause::Exit(code);
     if !status.message.is_empty() && status.exit_code.is_none_or(says_more) {
         words.push_str(": ");
         words.push_str(&status.message);

@@ -3,6 +3,7 @@
 use proto::identity::{OperatorRole, Subject};
 use proto::join_token::{JoinToken, TokenKind};
 use proto::revision::Wall;
+use proto::states::TokenState;
 use proto::v1;
 use tonic::Status;
 
@@ -139,7 +140,7 @@ fn token_view(token: &Token, now: Wall) -> v1::Token {
         used: token.used,
         made_at_unix_ms: token.made.0,
         expires_at_unix_ms: token.expires.0,
-        state: token.standing(now).err().unwrap_or("valid").to_owned(),
+        state: token.standing(now).err().unwrap_or(TokenState::Valid).to_string(),
     }
 }
 

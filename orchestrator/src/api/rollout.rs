@@ -3,6 +3,7 @@
 use proto::convert::required;
 use proto::id::ServiceKey;
 use proto::spec::{ServiceMode, ServiceSpec};
+use proto::states::SlotState;
 use proto::v1;
 use tonic::Status;
 
@@ -76,7 +77,7 @@ fn release_view(project: &Project, service: &Service, release: &Release, spec: &
         image: spec.container.image.clone(),
         replicas: spec.replicas,
         global: spec.mode == ServiceMode::Global,
-        outcome: present.map(|r| r.word()).or(noted.map(|n| n.0)).unwrap_or_default().to_owned(),
+        outcome: present.map(|r| r.status().as_str()).or(noted.map(|n| n.0)).unwrap_or_default().to_owned(),
         cause: present
             .map(|r| r.cause().to_owned())
             .filter(|c| !c.is_empty())
@@ -102,7 +103,7 @@ pub(super) fn view(state: &State, service: &Service) -> Option<v1::Rollout> {
     let back = rollout.back.as_ref();
     let first_log = || rollout.first_failure().map(|(_, f)| f.log.clone()).unwrap_or_default();
     Some(v1::Rollout {
-        state: rollout.word().to_owned(),
+        state: rollout.status().to_string(),
         cause: rollout.cause().to_owned(),
         release: rollout.release,
         from_release: rollout.from.as_ref().map_or(0, |f| f.release),
@@ -119,15 +120,15 @@ pub(super) fn view(state: &State, service: &Service) -> Option<v1::Rollout> {
 fn slot_view(rollout: &Rollout, slot: proto::id::Slot, progress: SlotProgress) -> v1::RolloutSlot {
     let failure = rollout.failed.get(&slot);
     let word = match (failure, progress) {
-        (Some(_), _) => "failed",
-        (None, SlotProgress::Waits) => "waits",
-        (None, SlotProgress::Begun) => "begun",
-        (None, SlotProgress::Ready) => "ready",
-        (None, SlotProgress::Done) => "done",
+        (Some(_), _) => SlotState::Failed,
+        (None, SlotProgress::Waits) => SlotState::Waits,
+        (None, SlotProgress::Begun) => SlotState::Begun,
+        (None, SlotProgress::Ready) => SlotState::Ready,
+        (None, SlotProgress::Done) => SlotState::Done,
     };
     v1::RolloutSlot {
         slot: slot.0,
-        state: word.to_owned(),
+        state: word.to_string(),
         cause: failure.map(|f| f.cause.clone()).unwrap_or_default(),
         log: failure.map(|f| f.log.clone()).unwrap_or_default(),
     }

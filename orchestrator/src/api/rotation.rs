@@ -1,6 +1,7 @@
 //! `RotateSealingKey`: starts a rotation of the key that encrypts secrets, or reports its progress.
 
 use proto::id::ServerId;
+use proto::states::RotationState;
 use proto::v1;
 use tonic::Status;
 
@@ -43,16 +44,12 @@ impl Api {
         }
         let number = if request.number == 0 { newest } else { request.number };
         let mut answer = rotation_view(&state, &view(&self.raft, &state), number);
-        if answer.phase != DONE {
+        if answer.phase() != Some(RotationState::Done) {
             answer.problem.clone_from(&self.trouble.borrow());
         }
         Ok(answer)
     }
 }
-
-/// The phase in which the servers delete the old key.
-const FORGETTING: &str = "forgetting";
-const DONE: &str = "done";
 
 fn rotation_view(state: &State, seen: &View, number: u64) -> v1::RotateSealingKeyResponse {
     let waits = |ids: &mut dyn Iterator<Item = ServerId>| ids.map(|id| waits_for(state, seen, id)).collect::<Vec<_>>();
@@ -60,7 +57,7 @@ fn rotation_view(state: &State, seen: &View, number: u64) -> v1::RotateSealingKe
     let sealing = state.sealing();
     let mut answer = v1::RotateSealingKeyResponse {
         number,
-        phase: DONE.to_owned(),
+        phase: RotationState::Done.to_string(),
         key: state.key_in_use().unwrap_or_default().to_owned(),
         contents: count(state.sealed_count()),
         ..v1::RotateSealingKeyResponse::default()
@@ -69,7 +66,10 @@ fn rotation_view(state: &State, seen: &View, number: u64) -> v1::RotateSealingKe
         // A later rotation exists, so the requested one is done.
         _ if number < sealing.rotations => {}
         Some(rotation) => {
-            answer.phase = rotation.phase.as_str().to_owned();
+            answer.phase = match rotation.phase {
+                RotationPhase::Spreading => RotationState::Spreading.to_string(),
+                RotationPhase::Resealing => RotationState::Resealing.to_string(),
+            };
             answer.key.clone_from(&rotation.to);
             answer.left = count(state.sealed_with(&rotation.from).count());
             if rotation.phase == RotationPhase::Spreading {
@@ -81,7 +81,7 @@ fn rotation_view(state: &State, seen: &View, number: u64) -> v1::RotateSealingKe
             answer.waits_for = waits(&mut state.holding(old));
             // Do not wait for an unreachable server: it deletes the old key when it returns.
             if answer.waits_for.iter().any(|server| !server.away) {
-                FORGETTING.clone_into(&mut answer.phase);
+                answer.phase = RotationState::Forgetting.to_string();
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Handlers that list, promote and remove servers, and report the cluster's failure tolerance.
 
 use proto::id::ServerId;
+use proto::states::{ServerRole, ServerState};
 use proto::v1;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,14 +22,14 @@ fn line(raft: &crate::raft::RaftMetrics, leads: bool, id: ServerId) -> v1::Serve
     let is_own = id == raft.id;
     let is_leader = raft.leader.as_ref().is_some_and(|leader| leader.id == id);
     let role = match (is_own && leads || is_leader && !is_own, raft.voters.contains(&id)) {
-        (true, _) => "leader",
-        (false, true) => "follower",
-        (false, false) => "learner",
+        (true, _) => ServerRole::Leader,
+        (false, true) => ServerRole::Follower,
+        (false, false) => ServerRole::Learner,
     };
     v1::Server {
         id: id.to_string(),
-        role: role.to_owned(),
-        state: "ready".to_owned(),
+        role: role.to_string(),
+        state: ServerState::Ready.to_string(),
         version: proto::hello::VERSION.to_owned(),
         term: if is_own { raft.term } else { 0 },
         last_log: if is_own { raft.last_log.unwrap_or(0) } else { 0 },
@@ -37,13 +38,13 @@ fn line(raft: &crate::raft::RaftMetrics, leads: bool, id: ServerId) -> v1::Serve
     }
 }
 
-fn state_of(member: Option<&Member>, leads: bool) -> &'static str {
+fn state_of(member: Option<&Member>, leads: bool) -> ServerState {
     match member {
-        None if leads => "joining",
-        None => "unknown",
-        Some(member) if member.silent.is_some() => "silent",
-        Some(member) if member.is_behind => "behind",
-        Some(_) => "ready",
+        None if leads => ServerState::Joining,
+        None => ServerState::Unknown,
+        Some(member) if member.silent.is_some() => ServerState::Silent,
+        Some(member) if member.is_behind => ServerState::Behind,
+        Some(_) => ServerState::Ready,
     }
 }
 
@@ -82,7 +83,7 @@ impl Api {
             let mut server = line(&metrics, leads, id);
             if id != metrics.id {
                 let member = seen.as_ref().and_then(|view| view.member(id));
-                state_of(member, leads).clone_into(&mut server.state);
+                server.state = state_of(member, leads).to_string();
                 if let Some(follower) = self.raft.followers().into_iter().find(|f| f.peer.id == id) {
                     server.last_log = follower.reached.unwrap_or(0);
                 }

@@ -4,6 +4,7 @@ use proto::assignment::Desired;
 use proto::id::{NodeId, ProjectName};
 use proto::revision::Wall;
 use proto::spec::Reservations;
+use proto::states::VolumeState;
 use proto::v1;
 use tonic::Status;
 
@@ -49,7 +50,7 @@ fn project_view(state: &State, views: &Views, project: &Project) -> v1::Project 
     let services: Vec<_> = state.services_of(&project.name).map(|s| views.service(state, s, service_view)).collect();
     v1::Project {
         name: project.name.to_string(),
-        state: explain::project::in_a_word(project, services.iter().map(|s| s.state.as_str())).to_owned(),
+        state: explain::project::in_a_word(project, services.iter().filter_map(|s| s.state())).to_string(),
         release: project.release,
         applied_at_unix_ms: project.applied_at.0,
         services: u32::try_from(services.len()).unwrap_or(u32::MAX),
@@ -63,7 +64,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
     let counts = explain::counts(state, service);
     v1::Service {
         key: Some((&service.key).into()),
-        state: judged.state.to_owned(),
+        state: judged.state.to_string(),
         image: service.spec.container.image.clone(),
         replicas: SlotSet::of(state, service).count(),
         global: service.is_global(),
@@ -128,7 +129,7 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
         .to_owned(),
         status: Some((&task.status).into()),
         addresses: task.addresses.iter().map(ToString::to_string).collect(),
-        state: judged.state.to_owned(),
+        state: judged.state.to_string(),
         reason: judged.reason,
         created_at_unix_ms: task.created_at.0,
     }
@@ -140,7 +141,7 @@ fn node_view(node: &Node, ledger: &FreeCapacity) -> v1::Node {
     let reserved: Reservations = ledger.reserved(id);
     v1::Node {
         info: Some((&*node.info).into()),
-        state: judged.state.to_owned(),
+        state: judged.state.to_string(),
         subnet: format!("{}/{}", node.network.subnet, node.network.prefix),
         gateway: node.network.gateway.to_string(),
         conditions: Some((&node.conditions).into()),
@@ -155,16 +156,16 @@ fn node_view(node: &Node, ledger: &FreeCapacity) -> v1::Node {
 fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
     let slot = volume.key.slot();
     let word = match (volume.removing, state.is_volume_used(volume)) {
-        (true, _) => "removing",
-        (false, true) => "in-use",
-        (false, false) => "idle",
+        (true, _) => VolumeState::Removing,
+        (false, true) => VolumeState::InUse,
+        (false, false) => VolumeState::Idle,
     };
     v1::Volume {
         project: volume.key.project.to_string(),
         name: volume.key.name.clone(),
         node: volume.key.node.to_string(),
         docker_name: volume.docker_name.clone(),
-        state: word.to_owned(),
+        state: word.to_string(),
         created_at_unix_ms: volume.created_at.0,
         service: slot.as_ref().map(|(service, ..)| service.into()),
         slot: slot.as_ref().map_or(0, |(_, slot, _)| slot.0),

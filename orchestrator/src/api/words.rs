@@ -1,5 +1,6 @@
 //! `GetVersion`: this server's version, role and address ranges.
 
+use proto::states::ServerRole;
 use proto::v1;
 
 use super::Api;
@@ -14,7 +15,7 @@ impl Api {
         v1::GetVersionResponse {
             hello: Some(proto::hello::hello(state.cluster(), state.epoch())),
             server: self.raft.id().to_string(),
-            role: if leads { "leader" } else { "follower" }.to_owned(),
+            role: if leads { ServerRole::Leader } else { ServerRole::Follower }.to_string(),
             dev: self.place.dev,
             container_range: state.ranges().map(|r| range(r.containers, r.containers_prefix)).unwrap_or_default(),
             service_range: state.ranges().map(|r| range(r.services, r.services_prefix)).unwrap_or_default(),

@@ -52,6 +52,7 @@ mod container;
 mod endpoint;
 mod node;
 mod spec;
+mod states;
 mod status;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,6 +1,7 @@
 //! At every step each wanted task that is not ready has a reason in words, and so has each service that is not as asked.
 
 use orchestrator::engine::{State, explain};
+use proto::states::ServiceState;
 
 use super::Promise;
 use crate::sim::World;
@@ -25,7 +26,7 @@ impl Promise for Reasons {
         }
         for service in state.services() {
             let judged = explain::service(state, service);
-            if judged.reason.is_empty() && !matches!(judged.state, "running" | "complete") {
+            if judged.reason.is_empty() && !matches!(judged.state, ServiceState::Running | ServiceState::Complete) {
                 return Err(format!("{} is {} without a reason", service.key, judged.state));
             }
             for slot in super::global::wanted(state, service).into_keys() {

@@ -126,7 +126,7 @@ impl World {
         let from = rollout.from.as_ref().map_or_else(|| "nothing".to_owned(), |f| format!("release {}", f.release));
         let cause = if rollout.cause().is_empty() { String::new() } else { format!(" ({})", rollout.cause()) };
         let done = explain::rollout::done_words(&self.state, &service);
-        self.say(format!("release {}: {}{cause}; {done}; from {from}", rollout.release, rollout.word()));
+        self.say(format!("release {}: {}{cause}; {done}; from {from}", rollout.release, rollout.status()));
         for line in explain::rollout::failures(&service, rollout) {
             self.say(format!("  {line}"));
         }

@@ -3,6 +3,7 @@
 //! Pure. Never decides what to do next: that is `task_state`. Called by `Memory::fold`, task by task.
 
 use proto::assignment::{Assignment, AssignmentSet};
+use proto::cause::EXITED_WITH;
 use proto::limits::RESTART_BACKOFF_RESET_MS;
 use proto::revision::{Time, Wall};
 use proto::spec::RestartPolicy;
@@ -215,7 +216,7 @@ fn cause(exit: &Exit) -> String {
     match exit {
         Exit { error, .. } if !error.is_empty() => error.clone(),
         Exit { oom_killed: true, .. } => "the kernel killed it for memory".into(),
-        Exit { code: Some(code), .. } => format!("exited with code {code}"),
+        Exit { code: Some(code), .. } => format!("{EXITED_WITH}{code}"),
         Exit { code: None, .. } => "its process ended".into(),
     }
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{TaskMemory, shortened};
 
 /// The status message while hooks are running.
+/// Must begin with `proto::cause::POST_START`.
 pub(super) const RUNNING: &str = "post_start has not ended yet";
 
 /// Progress of the `post_start` hooks.

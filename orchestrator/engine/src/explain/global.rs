@@ -3,6 +3,7 @@
 //! Pure. Uses the scheduler's own filters. Called by `explain` and `why`.
 
 use proto::id::Slot;
+use proto::states::TaskState;
 
 use super::unplaced::NoNode;
 use super::{Explanation, blocking_gates, task as judge_task};
@@ -49,7 +50,7 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
     if let Some(task) = here.max_by_key(|t| (t.is_wanted(), t.spec_hash == service.spec_hash, t.id)) {
         let judged = judge_task(state, task);
         return match (judged.state, judged.reason.as_str()) {
-            ("ready" | "complete", _) => None,
+            (TaskState::Ready | TaskState::Complete, _) => None,
             (word, "") => Some(format!("slot {slot} is {word}")),
             (word, reason) => Some(format!("slot {slot} is {word}: {reason}")),
         };

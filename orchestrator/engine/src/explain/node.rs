@@ -4,6 +4,7 @@
 
 use proto::id::{NodeId, ProjectName};
 use proto::revision::Wall;
+use proto::states::{NodeState, TaskState};
 use std::collections::BTreeMap;
 
 use super::{AS_ASKED, Explanation, Judgement, global, port_problem_of, word};
@@ -17,13 +18,13 @@ use crate::words::ago;
 const LINES_MAX: usize = 20;
 
 /// One node in a word.
-pub fn judge(node: &Node) -> Judgement {
+pub fn judge(node: &Node) -> Judgement<NodeState> {
     match node.reachability {
-        Reachability::Down { .. } => word("down", "silent for longer than its lease"),
+        Reachability::Down { .. } => word(NodeState::Down, "silent for longer than its lease"),
         Reachability::Up if node.conditions.engine_problem.is_empty() => {
-            word("ready", node.conditions.names_problem.clone())
+            word(NodeState::Ready, node.conditions.names_problem.clone())
         }
-        Reachability::Up => word("degraded", node.conditions.engine_problem.clone()),
+        Reachability::Up => word(NodeState::Degraded, node.conditions.engine_problem.clone()),
     }
 }
 
@@ -113,10 +114,10 @@ fn running(state: &State, tasks: &[&Task]) -> Vec<String> {
     let mut well: BTreeMap<(&ProjectName, &str), Vec<String>> = BTreeMap::new();
     for task in tasks {
         let judged = super::task(state, task);
-        let is_well = matches!(judged.state, "ready" | "complete" | "lost");
+        let is_well = matches!(judged.state, TaskState::Ready | TaskState::Complete | TaskState::Lost);
         match is_well || judged.reason.is_empty() {
             true => well
-                .entry((&task.service.project, judged.state))
+                .entry((&task.service.project, judged.state.as_str()))
                 .or_default()
                 .push(format!("{}.{}", task.service.service, task.slot)),
             false => lines.push(format!("{}.{} is {}: {}", task.service, task.slot, judged.state, judged.reason)),

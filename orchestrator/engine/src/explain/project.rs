@@ -4,6 +4,7 @@
 
 use proto::id::ProjectName;
 use proto::revision::Wall;
+use proto::states::ServiceState;
 
 use super::{AS_ASKED, Explanation, Judgement, service as judge_service, word};
 use crate::model::{Origin, Project, Service};
@@ -11,66 +12,49 @@ use crate::state::State;
 use crate::words::ago;
 
 /// A project's status and reason, taken from its worst service.
-pub fn judge(state: &State, project: &Project) -> Judgement {
+pub fn judge(state: &State, project: &Project) -> Judgement<ServiceState> {
     if project.deletion.is_some() {
-        return word("deleting", "its services are being removed");
+        return word(ServiceState::Deleting, "its services are being removed");
     }
-    let Some((judged, service)) = worst(state, project) else { return word("running", "") };
+    let Some((judged, service)) = worst(state, project) else { return word(ServiceState::Running, "") };
     let reason =
         if judged.reason.is_empty() { String::new() } else { format!("{}: {}", service.key.service, judged.reason) };
     word(of_worst(judged.state), reason)
 }
 
 /// The same status as `judge`, from service statuses that are already computed.
-pub fn in_a_word<'a>(project: &Project, services: impl Iterator<Item = &'a str>) -> &'a str {
-    match services.min_by_key(|word| rank(word)) {
-        _ if project.deletion.is_some() => "deleting",
-        None => "running",
+pub fn in_a_word(project: &Project, services: impl Iterator<Item = ServiceState>) -> ServiceState {
+    match services.min() {
+        _ if project.deletion.is_some() => ServiceState::Deleting,
+        None => ServiceState::Running,
         Some(worst) => of_worst(worst),
     }
 }
 
 /// Maps the worst service's status to the project's.
-fn of_worst(service: &str) -> &str {
+fn of_worst(service: ServiceState) -> ServiceState {
     match service {
-        "waiting" | "updating" => "starting",
-        "failed" | "paused" | "rolling-back" => "degraded",
+        ServiceState::Waiting | ServiceState::Updating => ServiceState::Starting,
+        ServiceState::Failed | ServiceState::Paused | ServiceState::RollingBack => ServiceState::Degraded,
         other => other,
     }
 }
 
-/// The severity of a service status; lower is worse.
-fn rank(state: &str) -> usize {
-    const ORDER: [&str; 10] = [
-        "failed",
-        "degraded",
-        "paused",
-        "rolling-back",
-        "deleting",
-        "updating",
-        "waiting",
-        "starting",
-        "running",
-        "complete",
-    ];
-    ORDER.iter().position(|o| *o == state).unwrap_or(ORDER.len())
-}
-
-fn worst<'a>(state: &'a State, project: &'a Project) -> Option<(Judgement, &'a Service)> {
+fn worst<'a>(state: &'a State, project: &'a Project) -> Option<(Judgement<ServiceState>, &'a Service)> {
     let judged = state.services_of(&project.name).map(|s| (judge_service(state, s), &**s));
-    judged.min_by_key(|(j, _)| rank(j.state))
+    judged.min_by_key(|(j, _)| j.state)
 }
 
-fn is_as_wanted(judged: &Judgement) -> bool {
-    matches!(judged.state, "running" | "complete")
+fn is_as_wanted(judged: &Judgement<ServiceState>) -> bool {
+    matches!(judged.state, ServiceState::Running | ServiceState::Complete)
 }
 
 /// The answer of `ctl why` for a project.
 pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation> {
     let project = state.project(name)?;
-    let mut troubled: Vec<(Judgement, &Service)> =
+    let mut troubled: Vec<(Judgement<ServiceState>, &Service)> =
         state.services_of(name).map(|s| (judge_service(state, s), &**s)).filter(|(j, _)| !is_as_wanted(j)).collect();
-    troubled.sort_by_key(|(judged, _)| rank(judged.state));
+    troubled.sort_by_key(|(judged, _)| judged.state);
     let all = state.services_of(name).count();
     let services = if all == 1 { "service" } else { "services" };
     let now = format!(
@@ -104,7 +88,7 @@ fn told(state: &State, service: &Service, wall: Wall) -> (String, String) {
 }
 
 /// The detail lines for a service that is not in its desired state.
-fn of_service(state: &State, judged: &Judgement, service: &Service, wall: Wall) -> Vec<String> {
+fn of_service(state: &State, judged: &Judgement<ServiceState>, service: &Service, wall: Wall) -> Vec<String> {
     let of = super::why(state, &service.key, None, wall).unwrap_or_default();
     let ready = super::counts(state, service).ready;
     let head = format!("{} is {}, {ready} of {} ready", service.key.service, judged.state, service.spec.replicas);

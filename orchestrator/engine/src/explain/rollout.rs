@@ -4,6 +4,7 @@
 
 use proto::id::Slot;
 use proto::revision::Wall;
+use proto::states::ServiceState;
 
 use super::{Explanation, Judgement, counts, span, word};
 use crate::model::{Rollout, RolloutState, Service};
@@ -12,15 +13,21 @@ use crate::state::State;
 use crate::words::ago;
 
 /// A service's status during a rollout; `None` if no rollout is unfinished.
-pub(super) fn judge(state: &State, service: &Service, worst: &str) -> Option<Judgement> {
+pub(super) fn judge(state: &State, service: &Service, worst: &str) -> Option<Judgement<ServiceState>> {
     let rollout = service.rollout.as_ref()?;
     match (&rollout.state, &rollout.back) {
-        (RolloutState::Running, None) if worst.is_empty() => Some(word("updating", done_words(state, service))),
-        (RolloutState::Running, None) => Some(word("updating", format!("{}; {worst}", done_words(state, service)))),
-        (RolloutState::Running, Some(back)) => Some(word("rolling-back", back.cause.clone())),
-        (RolloutState::Paused { cause }, _) => Some(word("paused", cause.clone())),
-        (RolloutState::Failed { cause }, _) if counts(state, service).ready == 0 => Some(word("failed", cause.clone())),
-        (RolloutState::Failed { cause }, _) => Some(word("degraded", cause.clone())),
+        (RolloutState::Running, None) if worst.is_empty() => {
+            Some(word(ServiceState::Updating, done_words(state, service)))
+        }
+        (RolloutState::Running, None) => {
+            Some(word(ServiceState::Updating, format!("{}; {worst}", done_words(state, service))))
+        }
+        (RolloutState::Running, Some(back)) => Some(word(ServiceState::RollingBack, back.cause.clone())),
+        (RolloutState::Paused { cause }, _) => Some(word(ServiceState::Paused, cause.clone())),
+        (RolloutState::Failed { cause }, _) if counts(state, service).ready == 0 => {
+            Some(word(ServiceState::Failed, cause.clone()))
+        }
+        (RolloutState::Failed { cause }, _) => Some(word(ServiceState::Degraded, cause.clone())),
         (RolloutState::Done, _) => None,
     }
 }

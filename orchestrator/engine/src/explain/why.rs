@@ -2,10 +2,12 @@
 //!
 //! Pure. A status tells of its own start only: what happened to the one before comes from the ring of events. Called by `api`.
 
+use proto::cause::Cause;
 use proto::id::{ServiceKey, Slot};
 use proto::limits::RESTART_BACKOFF_MAX_MS;
 use proto::revision::Wall;
 use proto::spec::{DependencyCondition, RestartPolicy};
+use proto::states::{ServiceState, TaskState};
 use proto::task_state::{Phase, TaskStatus};
 
 use super::global;
@@ -91,11 +93,10 @@ fn first_troubled(state: &State, service: &Service) -> Option<Slot> {
             .tasks_of(&service.key)
             .filter(|t| t.slot == *slot && t.is_wanted() && t.spec_hash == service.spec_hash)
             .last();
-        let word = current.map_or("", |t| super::task(state, t).state);
-        match word {
-            "ready" | "complete" => None,
-            "failed" | "backing-off" | "unhealthy" | "lost" => Some(0),
-            "" => Some(1),
+        match current.map(|t| super::task(state, t).state) {
+            Some(TaskState::Ready | TaskState::Complete) => None,
+            Some(TaskState::Failed | TaskState::BackingOff | TaskState::Unhealthy | TaskState::Lost) => Some(0),
+            None => Some(1),
             _ => Some(2),
         }
     };
@@ -145,7 +146,7 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
         _ => String::new(),
     };
     // A lost one is replaced on another node: if none takes it, each says why.
-    let is_replaced = judged.state == "lost" && !state.is_bound(service, of) && !service.is_global();
+    let is_replaced = judged.state == TaskState::Lost && !state.is_bound(service, of) && !service.is_global();
     let elsewhere = is_replaced.then(|| NoNode::judge(state, service, Some(of.node)));
     let why_not_elsewhere = elsewhere.filter(|n| n.fit == 0).map(|n| n.by_filter()).unwrap_or_default();
     let start = match status.restarts_told() {
@@ -169,7 +170,7 @@ fn warned(of: &Task) -> impl Iterator<Item = String> {
 }
 
 /// Its present trouble and since when; for one that is well or on its way, what it came through.
-fn cause(state: &State, of: &Task, judged: &Judgement, wall: Wall) -> String {
+fn cause(state: &State, of: &Task, judged: &Judgement<TaskState>, wall: Wall) -> String {
     let status = &of.status;
     let ended = matches!(status.phase, Phase::Exited | Phase::Failed | Phase::Stopped);
     match (judged.reason.as_str(), status.finished_at) {
@@ -214,12 +215,12 @@ fn last_end<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
     ends.find(|e| e.subject == subject).map(|e| &**e)
 }
 
-fn next(state: &State, service: &Service, of: &Task, judged: &Judgement, wall: Wall) -> String {
+fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskState>, wall: Wall) -> String {
     let TaskStatus { phase, retry_at, failures_in_a_row, .. } = &of.status;
     match (judged.state, retry_at) {
-        ("ready", _) => AS_ASKED.to_owned(),
-        ("complete", _) => "nothing; it has done what it was for".to_owned(),
-        ("backing-off", Some(at)) => {
+        (TaskState::Ready, _) => AS_ASKED.to_owned(),
+        (TaskState::Complete, _) => "nothing; it has done what it was for".to_owned(),
+        (TaskState::BackingOff, Some(at)) => {
             let when = match at.0.saturating_sub(wall.0) {
                 0 => "now".to_owned(),
                 // The node's clock may be another than this one.
@@ -227,24 +228,24 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement, wall: W
             };
             format!("its agent tries again {when} (failure {failures_in_a_row} in a row, the pause doubles up to 60s)")
         }
-        ("failed", _) if *phase == Phase::Exited && starts_again(service.spec.restart, &of.status) => {
+        (TaskState::Failed, _) if *phase == Phase::Exited && starts_again(service.spec.restart, &of.status) => {
             "its agent starts it again at once".to_owned()
         }
-        ("failed", _) if *phase == Phase::Exited => {
+        (TaskState::Failed, _) if *phase == Phase::Exited => {
             format!("nothing, as `restart: {}` says; fix the cause and apply again", policy(service.spec.restart))
         }
-        ("failed", _) => "nothing by itself: fix the cause and apply again".to_owned(),
-        ("unhealthy", _) if of.status.is_about_hooks() => "it runs on; mend the command and apply again".to_owned(),
-        ("unhealthy", _) => of_unhealthy(service, of),
-        ("lost", _) if service.is_global() => {
+        (TaskState::Failed, _) => "nothing by itself: fix the cause and apply again".to_owned(),
+        (TaskState::Unhealthy, _) if of.status.cause() == Cause::PostStart => "it runs on; mend the command and apply again".to_owned(),
+        (TaskState::Unhealthy, _) => of_unhealthy(service, of),
+        (TaskState::Lost, _) if service.is_global() => {
             "it waits for its node: a global service is on no other instead".to_owned()
         }
-        ("lost", _) if state.is_bound(service, of) => {
+        (TaskState::Lost, _) if state.is_bound(service, of) => {
             "it waits for its node, because its volume is there; with `ctl node remove` it starts elsewhere with an empty one"
                 .to_owned()
         }
-        ("lost", _) => "it is replaced on another node as soon as one can hold it".to_owned(),
-        ("stopping", _) => {
+        (TaskState::Lost, _) => "it is replaced on another node as soon as one can hold it".to_owned(),
+        (TaskState::Stopping, _) => {
             format!("it is killed if it has not ended {} after the signal", span(of.container.stop_grace_ms))
         }
         _ => "its agent goes on with it".to_owned(),
@@ -342,7 +343,7 @@ fn held_by(state: &State, service: &Service) -> Vec<String> {
         let judged = judge_service(state, target);
         if !judged.reason.is_empty() {
             lines.push(format!("{name} is {}: {}", judged.state, judged.reason));
-        } else if dependency.condition == DependencyCondition::Completed && judged.state == "running" {
+        } else if dependency.condition == DependencyCondition::Completed && judged.state == ServiceState::Running {
             lines.push(format!("{name} runs; it has to end with exit code 0"));
         }
     }

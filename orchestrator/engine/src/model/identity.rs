@@ -3,6 +3,7 @@
 use proto::id::{NodeId, ProjectName};
 use proto::identity::{OperatorName, OperatorRole, Subject};
 use proto::revision::{Revision, Wall};
+use proto::states::TokenState;
 use serde::{Deserialize, Serialize};
 
 use super::{Content, as_bytes};
@@ -74,11 +75,11 @@ pub struct Identity {
 
 impl Token {
     /// Checks that the token is still usable. `Err` is a one-word reason for display.
-    pub fn standing(&self, now: Wall) -> Result<(), &'static str> {
+    pub fn standing(&self, now: Wall) -> Result<(), TokenState> {
         if now >= self.expires {
-            Err("expired")
+            Err(TokenState::Expired)
         } else if self.used >= self.uses {
-            Err("used-up")
+            Err(TokenState::UsedUp)
         } else {
             Ok(())
         }

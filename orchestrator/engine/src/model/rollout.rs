@@ -5,6 +5,7 @@
 use proto::id::{ServiceName, Slot, TaskId};
 use proto::revision::{Revision, Time, Wall};
 use proto::spec::{ServiceSpec, VolumeSpec};
+use proto::states::RolloutStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,15 +106,15 @@ impl Rollout {
         self.state == RolloutState::Done
     }
 
-    /// A stable word: `running`, `paused`, `failed`, `done`, `rolling-back`, `rolled-back`.
-    pub fn word(&self) -> &'static str {
+    /// As the API reports it.
+    pub fn status(&self) -> RolloutStatus {
         match (&self.state, &self.back) {
-            (RolloutState::Running, None) => "running",
-            (RolloutState::Running, Some(_)) => "rolling-back",
-            (RolloutState::Done, None) => "done",
-            (RolloutState::Done, Some(_)) => "rolled-back",
-            (RolloutState::Paused { .. }, _) => "paused",
-            (RolloutState::Failed { .. }, _) => "failed",
+            (RolloutState::Running, None) => RolloutStatus::Running,
+            (RolloutState::Running, Some(_)) => RolloutStatus::RollingBack,
+            (RolloutState::Done, None) => RolloutStatus::Done,
+            (RolloutState::Done, Some(_)) => RolloutStatus::RolledBack,
+            (RolloutState::Paused { .. }, _) => RolloutStatus::Paused,
+            (RolloutState::Failed { .. }, _) => RolloutStatus::Failed,
         }
     }
 

@@ -54,18 +54,6 @@ pub enum SealedPart {
     Blob(BlobDigest),
 }
 
-// === impl RotationPhase ===
-
-impl RotationPhase {
-    /// The name used in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            RotationPhase::Spreading => "spreading",
-            RotationPhase::Resealing => "resealing",
-        }
-    }
-}
-
 // === impl Sealing ===
 
 impl Sealing {

@@ -5,6 +5,7 @@
 
 use proto::id::TaskId;
 use proto::log_lines::LogPosition;
+use proto::states::TaskState;
 use proto::task_state::{Phase, TaskStatus};
 use proto::v1;
 use std::sync::Arc;
@@ -116,7 +117,7 @@ impl Reader {
             let state = self.states.borrow_and_update().clone();
             let task = state.task(self.id)?;
             let judged = explain::task(&state, task);
-            let is_lost = judged.state == "lost";
+            let is_lost = judged.state == TaskState::Lost;
             if task.status.phase == Phase::Stopped {
                 return None;
             }

@@ -3,6 +3,7 @@
 use proto::digest::same;
 use proto::identity::{OperatorName, Subject};
 use proto::revision::Wall;
+use proto::states::TokenState;
 use std::sync::Arc;
 
 use super::{State, done};
@@ -131,9 +132,9 @@ fn numbered(name: &OperatorName, token: &Token) -> OperatorName {
     text.parse().unwrap_or_else(|_| name.clone())
 }
 
-fn over(token: &Token, why: &str) -> Rejection {
+fn over(token: &Token, why: TokenState) -> Rejection {
     let why = match why {
-        "expired" => "has expired".to_owned(),
+        TokenState::Expired => "has expired".to_owned(),
         _ => format!("was used {} of {} times", token.used, token.uses),
     };
     Rejection::TokenOver { id: token.id, why }

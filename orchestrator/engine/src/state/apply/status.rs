@@ -1,6 +1,7 @@
 //! What a node says of its tasks: joined forward-only.
 
 use proto::assignment::Desired;
+use proto::cause::Cause;
 use proto::id::{NodeId, TaskId};
 use proto::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
@@ -80,7 +81,7 @@ fn date(state: &State, task: &mut Task, before: &TaskStatus) {
     }
     // What is told of a lost node tells of its loss.
     let is_heard = state.node(task.node).is_some_and(|n| n.is_up());
-    let may_be_slow = !task.was_ready && !status.is_about_hooks() && state.version >= SLOW_STARTS;
+    let may_be_slow = !task.was_ready && status.cause() != Cause::PostStart && state.version >= SLOW_STARTS;
     if let Some(cause) = setback(before, task, may_be_slow).filter(|_| is_heard && task.is_wanted()) {
         let (incarnation, log) = (status.incarnation, status.last_log.clone());
         task.setback = Some(Arc::new(Setback { revision: state.revision, incarnation, cause, log }));

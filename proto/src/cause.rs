@@ -1,0 +1,56 @@
+//! The causes that one program recognises in another's message.
+//!
+//! Released agents and servers send only text, and the log replays it. So these phrases are part of the protocol:
+//! writers take them from here, and readers ask `Cause::of`.
+
+pub const POST_START: &str = "post_start";
+pub const CHECK_FAILED: &str = "health check failed: ";
+pub const NOT_PULLED: &str = "cannot be pulled";
+pub const EXITED_WITH: &str = "exited with code ";
+pub const WAITS_FOR_NODE: &str = "waits for node";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause<'a> {
+    /// A `post_start` hook is still running, or failed.
+    PostStart,
+    /// With the check's output.
+    CheckFailed(&'a str),
+    ImagePull,
+    /// The agent knows only the exit code.
+    Exit(i32),
+    /// A service cannot be removed while it has a task on a lost node.
+    LostNode,
+    Other,
+}
+
+impl Cause<'_> {
+    pub fn of(message: &str) -> Cause<'_> {
+        let code = message.strip_prefix(EXITED_WITH).and_then(|code| code.parse().ok());
+        match message.strip_prefix(CHECK_FAILED) {
+            Some(output) => Cause::CheckFailed(output),
+            None if message.starts_with(POST_START) => Cause::PostStart,
+            None if message.starts_with(WAITS_FOR_NODE) => Cause::LostNode,
+            None if message.contains(NOT_PULLED) => Cause::ImagePull,
+            None => code.map_or(Cause::Other, Cause::Exit),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_phrases_of_the_protocol_are_recognised() {
+        for (message, cause) in [
+            ("post_start has not ended yet", Cause::PostStart),
+            ("health check failed: cannot be pulled", Cause::CheckFailed("cannot be pulled")),
+            ("image `a` cannot be pulled: denied", Cause::ImagePull),
+            ("exited with code 3", Cause::Exit(3)),
+            ("exited with code 3: no space", Cause::Other),
+            ("waits for node n1, which is lost", Cause::LostNode),
+        ] {
+            assert_eq!(Cause::of(message), cause, "{message}");
+        }
+    }
+}

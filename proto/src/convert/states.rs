@@ -1,0 +1,32 @@
+//! Typed access to the states that messages carry as text. Decide by the method; print the field, which keeps unknown words.
+
+use crate::{states, v1};
+
+macro_rules! accessors {
+    ($($message:ident.$field:ident: $state:ident,)+) => {$(
+        impl v1::$message {
+            pub fn $field(&self) -> Option<states::$state> {
+                states::$state::parse(&self.$field)
+            }
+        }
+    )+};
+}
+
+accessors! {
+    Project.state: ServiceState,
+    Service.state: ServiceState,
+    Task.state: TaskState,
+    Node.state: NodeState,
+    Rollout.state: RolloutStatus,
+    RolloutSlot.state: SlotState,
+    Volume.state: VolumeState,
+    RotateSealingKeyResponse.phase: RotationState,
+    ServiceChange.change: ServiceChange,
+}
+
+impl v1::Task {
+    /// False once it was told to stop.
+    pub fn is_wanted(&self) -> bool {
+        self.desired != "stop"
+    }
+}

@@ -1,0 +1,69 @@
+//! The states that the API reports, each with its word on the wire, in JSON and on screens.
+//!
+//! The words are released: add, never rename. `convert/states` reads them from messages.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+macro_rules! states {
+    ($($(#[$doc:meta])* $name:ident { $($variant:ident = $word:literal),+ })+) => {$(
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum $name { $(#[serde(rename = $word)] $variant),+ }
+
+        impl $name {
+            pub fn as_str(self) -> &'static str {
+                match self { $(Self::$variant => $word),+ }
+            }
+
+            /// `None` for an unknown word, which a newer server may send.
+            pub fn parse(word: &str) -> Option<Self> {
+                match word { $($word => Some(Self::$variant),)+ _ => None }
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+    )+};
+}
+
+states! {
+    /// Of a service or a project. Ordered from worst to best.
+    ServiceState {
+        Failed = "failed", Degraded = "degraded", Paused = "paused", RollingBack = "rolling-back",
+        Deleting = "deleting", Updating = "updating", Waiting = "waiting", Starting = "starting", Running = "running",
+        Complete = "complete"
+    }
+    /// A task's phase, health and node, summed up.
+    TaskState {
+        Pending = "pending", Preparing = "preparing", Prepared = "prepared", Starting = "starting", Ready = "ready",
+        Unhealthy = "unhealthy", BackingOff = "backing-off", Complete = "complete", Failed = "failed",
+        Stopping = "stopping", Lost = "lost"
+    }
+    /// `Degraded`: the agent answers, but its Docker Engine does not.
+    NodeState { Ready = "ready", Degraded = "degraded", Down = "down" }
+    /// Of a service's latest rollout.
+    RolloutStatus {
+        Running = "running", Paused = "paused", Failed = "failed", Done = "done", RollingBack = "rolling-back",
+        RolledBack = "rolled-back"
+    }
+    /// Of one slot in a rollout. `Ready` becomes `Done` after the monitor period.
+    SlotState { Waits = "waits", Begun = "begun", Ready = "ready", Done = "done", Failed = "failed" }
+    /// `Idle`: no task mounts it.
+    VolumeState { InUse = "in-use", Idle = "idle", Removing = "removing" }
+    /// A server's role in Raft.
+    ServerRole { Leader = "leader", Follower = "follower", Learner = "learner" }
+    /// As the leader sees it. Other servers answer `Unknown`.
+    ServerState { Ready = "ready", Behind = "behind", Silent = "silent", Joining = "joining", Unknown = "unknown" }
+    /// Of a sealing key rotation. `Forgetting`: the servers delete the old key.
+    RotationState { Spreading = "spreading", Resealing = "resealing", Forgetting = "forgetting", Done = "done" }
+    /// Of a join token.
+    TokenState { Valid = "valid", Expired = "expired", UsedUp = "used-up" }
+    /// What an apply does to a service. `Replaced` makes new containers, `Updated` does not.
+    ServiceChange {
+        Created = "created", Replaced = "replaced", Updated = "updated", Unchanged = "unchanged", Removed = "removed"
+    }
+}
