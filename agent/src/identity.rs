@@ -8,12 +8,14 @@
 use proto::id::NodeId;
 use proto::join_token::{JoinToken, TokenError, TokenKind};
 use proto::limits::JOIN_TOKEN_MAX_BYTES;
-use proto::peer::{EnrolError, KeptError, KeyError, PrivateKey, Remote, StoredIdentity, enrol, renew};
+use proto::peer::{
+    EnrolError, KeptError, KeyError, PrivateKey, Remote, StoredIdentity, enrol, now_ms, renew, sleep_until,
+};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::ledger::{Ledger, LedgerError};
@@ -23,12 +25,10 @@ pub use crate::session::link::Join;
 
 /// Environment variable with the join token, used if there is no `--token-file`.
 const TOKEN_VARIABLE: &str = "WHERRY_TOKEN";
-/// Longest pause before joining or renewing is tried again.
+/// Longest pause before renewing is tried again.
 const AGAIN_MAX: Duration = Duration::from_secs(60);
-/// Shortest pause before joining or renewing is tried again.
-const AGAIN_MIN: Duration = Duration::from_millis(500);
-/// Wake up at least this often, because the wall clock may be adjusted.
-const SLEEP_MAX: Duration = Duration::from_secs(3_600);
+/// The pause before joining is tried again.
+const JOIN_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
@@ -169,7 +169,7 @@ async fn join_cluster(
         match joined {
             Err(IdentityError::Enrol(error)) if error.may_pass() => {
                 tracing::warn!(%error, "cannot join the cluster yet; retrying");
-                tokio::time::sleep(AGAIN_MIN * 2).await;
+                tokio::time::sleep(JOIN_PAUSE).await;
             }
             other => return other,
         }
@@ -227,13 +227,9 @@ impl NodeIdentity {
     pub async fn keep(mut self, stop: CancellationToken) {
         let mut due = self.due();
         loop {
-            let left = Duration::from_millis(due.saturating_sub(now_ms())).min(SLEEP_MAX);
             tokio::select! {
-                () = tokio::time::sleep(left) => {}
+                () = sleep_until(due) => {}
                 () = stop.cancelled() => return,
-            }
-            if now_ms() < due {
-                continue;
             }
             let again = tokio::select! {
                 again = self.renew_certificate() => again,
@@ -243,7 +239,7 @@ impl NodeIdentity {
                 Ok(()) => self.due(),
                 Err(error) => {
                     tracing::error!(%error, "cannot renew this node's certificate; containers keep running");
-                    now_ms() + u64::try_from(self.pause().as_millis()).unwrap_or(u64::MAX)
+                    now_ms() + self.stored.retry_ms().min(AGAIN_MAX.as_secs() * 1000)
                 }
             };
         }
@@ -258,11 +254,6 @@ impl NodeIdentity {
         let life = self.stored.until_unix_ms.saturating_sub(self.stored.from_unix_ms);
         let spread = u64::from(getrandom::u32().unwrap_or(u32::MAX / 2)) * (life / 5) / u64::from(u32::MAX);
         self.stored.half_unix_ms() - life / 10 + spread
-    }
-
-    fn pause(&self) -> Duration {
-        let life = self.stored.until_unix_ms.saturating_sub(self.stored.from_unix_ms);
-        Duration::from_millis(life / 20).clamp(AGAIN_MIN, AGAIN_MAX)
     }
 
     /// A token other than the one used to join. Supplying one is how an operator makes the node rejoin.
@@ -286,9 +277,4 @@ impl NodeIdentity {
         tracing::info!("this node's certificate is renewed");
         Ok(())
     }
-}
-
-fn now_ms() -> u64 {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
 }

@@ -11,9 +11,9 @@ use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::endpoint::EndpointTable;
 use proto::hello::{HelloProblem, accept, hello};
 use proto::id::NodeId;
-use proto::limits::{HEARTBEAT_MS, SERVERS_KNOWN_MAX};
+use proto::limits::HEARTBEAT_MS;
 use proto::node::NodeConditions;
-use proto::peer::{explain_status, is_address};
+use proto::peer::{explain_status, usable_addresses};
 use proto::revision::{Epoch, Revision, Time};
 use proto::v1;
 use std::collections::BTreeMap;
@@ -379,9 +379,8 @@ impl<'a> Connection<'a> {
     }
 
     /// Saves the current server addresses, since those given at startup may all be replaced over time.
-    fn learn(&self, mut servers: Vec<String>) {
-        servers.retain(|address| is_address(address));
-        servers.truncate(SERVERS_KNOWN_MAX);
+    fn learn(&self, servers: Vec<String>) {
+        let servers = usable_addresses(servers);
         if self.session.link.remote().is_some_and(|remote| remote.learn(servers.clone())) {
             self.intake.take_servers(servers);
         }

@@ -8,11 +8,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto::join_token::JoinToken;
-use proto::limits::SERVERS_KNOWN_MAX;
-use proto::peer::{self, KeptError, PrivateKey, Remote, StoredIdentity, is_address};
+use proto::peer::{self, KeptError, PrivateKey, Remote, StoredIdentity, usable_addresses};
 
 use crate::exit::{Exit, Failure};
 use crate::paths::Places;
@@ -20,11 +18,6 @@ use crate::time::now_ms;
 
 /// The file that names the context in use.
 const CURRENT: &str = "current-context";
-/// A failed renewal is retried after the certificate's lifetime divided by this, but at least `AGAIN_MIN_MS`.
-const AGAIN_PART: u64 = 20;
-const AGAIN_MIN_MS: u64 = 500;
-/// The renewal task wakes at least this often, because the wall clock may be adjusted.
-const SLEEP_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Clone)]
 pub struct Contexts {
@@ -150,9 +143,8 @@ impl Contexts {
     }
 
     /// Saves the current server addresses, since the original ones may all be replaced over time.
-    pub fn learn(&self, name: &str, remote: &Remote, mut servers: Vec<String>) {
-        servers.retain(|address| is_address(address));
-        servers.truncate(SERVERS_KNOWN_MAX);
+    pub fn learn(&self, name: &str, remote: &Remote, servers: Vec<String>) {
+        let servers = usable_addresses(servers);
         if servers.is_empty() || !remote.learn(servers.clone()) {
             return;
         }
@@ -168,11 +160,7 @@ impl Contexts {
         let Ok(mut shown) = self.kept(&name) else { return };
         let mut due = shown.half_unix_ms();
         loop {
-            let left = Duration::from_millis(due.saturating_sub(now_ms())).min(SLEEP_MAX);
-            tokio::time::sleep(left).await;
-            if now_ms() < due {
-                continue;
-            }
+            peer::sleep_until(due).await;
             let Ok(kept) = self.kept(&name) else { return };
             if !kept.is_same_identity(&shown) {
                 return;
@@ -185,8 +173,7 @@ impl Contexts {
             }
             let _ = self.renew_if_due(&name, &kept, &remote).await;
             shown = self.kept(&name).unwrap_or(kept);
-            let pause = (shown.until_unix_ms.saturating_sub(shown.from_unix_ms) / AGAIN_PART).max(AGAIN_MIN_MS);
-            due = shown.half_unix_ms().max(now_ms() + pause);
+            due = shown.half_unix_ms().max(now_ms() + shown.retry_ms());
         }
     }
 

@@ -1,12 +1,9 @@
 //! Parses and formats durations and timestamps: `5m`, `2h13m`, RFC 3339. Only `now_ms` reads the clock.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-/// The wall clock in Unix milliseconds. Not monotonic, so do not order by it.
-pub fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
+pub use proto::duration::age;
+pub use proto::peer::now_ms;
 
 /// Parses a duration such as `500ms`, `30s`, `5m`, `1h30m` or `2d`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -30,21 +27,6 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         rest = &rest[digits + unit_len..];
     }
     if text.is_empty() { Err(wrong()) } else { Ok(Duration::from_millis(total_ms)) }
-}
-
-/// Formats a duration with at most two units: `5m12s`, `2h13m`, `3d4h`. Less than a second is `0s`.
-pub fn age(ms: u64) -> String {
-    let seconds = ms / 1000;
-    let pair = |big: u64, big_unit: &str, small: u64, small_unit: &str| match small {
-        0 => format!("{big}{big_unit}"),
-        _ => format!("{big}{big_unit}{small}{small_unit}"),
-    };
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3_600 => pair(seconds / 60, "m", seconds % 60, "s"),
-        3_600..86_400 => pair(seconds / 3_600, "h", seconds % 3_600 / 60, "m"),
-        _ => pair(seconds / 86_400, "d", seconds % 86_400 / 3_600, "h"),
-    }
 }
 
 /// Formats the time since `then_unix_ms`; `-` if that is 0 (unknown).

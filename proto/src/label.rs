@@ -1,5 +1,7 @@
 //! The Docker labels and names that the agent sets. Later agent versions and users rely on them.
 
+use std::collections::BTreeMap;
+
 use crate::digest::short_hash;
 use crate::id::{ClusterId, ServiceKey, Slot};
 
@@ -39,6 +41,14 @@ pub fn volume_name(cluster: ClusterId, service: &ServiceKey, slot: Slot, path: &
 
 /// Maximum characters of the mount directory's name used in a volume name.
 const DIRECTORY_MAX: usize = 32;
+
+/// A node's labels: where both set a key, the operator's value wins over the agent's.
+pub fn of_node<'a>(
+    agent: impl Iterator<Item = (&'a String, &'a String)>,
+    operator: &'a BTreeMap<String, String>,
+) -> BTreeMap<&'a str, &'a str> {
+    agent.chain(operator).map(|(key, value)| (key.as_str(), value.as_str())).collect()
+}
 
 #[cfg(test)]
 mod tests {

@@ -8,6 +8,7 @@ pub mod cause;
 pub mod chain;
 pub mod convert;
 pub mod digest;
+pub mod duration;
 pub mod endpoint;
 pub mod hello;
 pub mod id;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use anstyle::Style;
 use proto::states::ServiceState;
+use proto::task_state::{Health, Phase};
 use proto::v1;
 
 use super::style;
@@ -20,25 +21,11 @@ pub fn task_name(task: &v1::Task) -> String {
 }
 
 pub fn phase_word(phase: v1::Phase) -> &'static str {
-    match phase {
-        v1::Phase::Unspecified | v1::Phase::Pending => "pending",
-        v1::Phase::Preparing => "preparing",
-        v1::Phase::Prepared => "prepared",
-        v1::Phase::Starting => "starting",
-        v1::Phase::Running => "running",
-        v1::Phase::Exited => "exited",
-        v1::Phase::Failed => "failed",
-        v1::Phase::Stopped => "stopped",
-    }
+    Phase::try_from(phase).unwrap_or_default().as_str()
 }
 
 pub fn health_word(health: v1::Health) -> &'static str {
-    match health {
-        v1::Health::Unspecified | v1::Health::None => "none",
-        v1::Health::Starting => "starting",
-        v1::Health::Healthy => "healthy",
-        v1::Health::Unhealthy => "unhealthy",
-    }
+    Health::try_from(health).unwrap_or_default().as_str()
 }
 
 /// `8080->80`, `127.0.0.1:8080->80`, `8053->53/udp`, `8080!->80` when it is not bound.
@@ -168,8 +155,7 @@ pub fn port_problem(port: &v1::PublishedPort) -> String {
 
 /// A node's effective labels: the agent's, overridden by those that operators set.
 pub fn labels(node: &v1::Node) -> BTreeMap<&str, &str> {
-    let own = node.info.iter().flat_map(|info| &info.labels);
-    own.chain(&node.labels).map(|(key, value)| (key.as_str(), value.as_str())).collect()
+    proto::label::of_node(node.info.iter().flat_map(|info| &info.labels), &node.labels)
 }
 
 pub fn nodes(snapshot: &v1::Snapshot, wide: bool) -> Table {

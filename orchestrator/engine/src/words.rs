@@ -1,20 +1,9 @@
 //! Formats durations and exit statuses for users.
 
 use proto::cause::Cause;
+pub use proto::duration::span;
 use proto::revision::Wall;
 use proto::task_state::TaskStatus;
-
-/// `850ms`, `12s`, `5m12s`, `3h5m`, `2d4h`.
-pub fn span(ms: u64) -> String {
-    let s = ms / 1000;
-    match s {
-        0 => format!("{ms}ms"),
-        1..60 => format!("{s}s"),
-        60..3600 => format!("{}m{}s", s / 60, s % 60),
-        3600..86_400 => format!("{}h{}m", s / 3600, s % 3600 / 60),
-        _ => format!("{}d{}h", s / 86_400, s % 86_400 / 3600),
-    }
-}
 
 pub(crate) fn ago(at: Wall, now: Wall) -> String {
     match now.0.saturating_sub(at.0) {

@@ -2,6 +2,11 @@
 
 use std::net::IpAddr;
 
+/// Which of the server addresses that a cluster announces are kept.
+pub fn usable_addresses(servers: Vec<String>) -> Vec<String> {
+    servers.into_iter().filter(|address| is_address(address)).take(crate::limits::SERVERS_KNOWN_MAX).collect()
+}
+
 /// Host and port, where both are written. An IPv6 address without brackets is all colons and names no port.
 fn split(server: &str) -> Option<(&str, u16)> {
     let (host, port) = server.rsplit_once(':')?;
@@ -13,7 +18,7 @@ fn split(server: &str) -> Option<(&str, u16)> {
 const ADDRESS_MAX_BYTES: usize = 260;
 
 /// Whether this is `HOST:PORT` and nothing else.
-pub fn is_address(text: &str) -> bool {
+fn is_address(text: &str) -> bool {
     text.len() <= ADDRESS_MAX_BYTES
         && !text.contains(|c: char| c.is_whitespace() || c.is_control())
         && split(text).is_some_and(|(host, port)| !host.is_empty() && port > 0)

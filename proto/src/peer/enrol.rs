@@ -161,7 +161,15 @@ fn issued(answer: v1::EnrolResponse, cluster: ClusterId, token: u64, began_ms: u
     })
 }
 
-fn now_ms() -> u64 {
+/// Waits for the time of a renewal. Wakes every hour, because the wall clock may be adjusted.
+pub async fn sleep_until(unix_ms: u64) {
+    while let left @ 1.. = unix_ms.saturating_sub(now_ms()) {
+        tokio::time::sleep(std::time::Duration::from_millis(left.min(3_600_000))).await;
+    }
+}
+
+/// The wall clock in Unix milliseconds. Not monotonic, so do not order by it.
+pub fn now_ms() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
 }

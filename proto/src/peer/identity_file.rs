@@ -166,6 +166,11 @@ impl StoredIdentity {
         Ok(Arc::new(remote))
     }
 
+    /// The pause after a failed renewal: a twentieth of the certificate's lifetime, at least half a second.
+    pub fn retry_ms(&self) -> u64 {
+        (self.until_unix_ms.saturating_sub(self.from_unix_ms) / 20).max(500)
+    }
+
     /// Whether the certificate has expired.
     pub fn is_over(&self, now_unix_ms: u64) -> bool {
         now_unix_ms >= self.until_unix_ms

@@ -66,7 +66,6 @@ impl Node {
 
     /// All its labels, as `label` tells each of them.
     pub fn labels(&self) -> BTreeMap<&str, &str> {
-        let both = self.info.labels.iter().chain(&self.labels);
-        both.map(|(key, value)| (key.as_str(), value.as_str())).collect()
+        proto::label::of_node(self.info.labels.iter(), &self.labels)
     }
 }
