@@ -20,16 +20,16 @@ pub async fn follow(mut states: watch::Receiver<Arc<State>>, stop: CancellationT
         }
         let state = states.borrow_and_update().clone();
         for record in state.audit().after(last) {
-            tracing::info!(target: "audit", "{}", Line(record));
+            tracing::info!(target: "audit", "{}", AuditLine(record));
         }
         last = state.audit().made();
     }
 }
 
 /// Formats a record as one string instead of tracing fields, because a server may log thousands per second.
-struct Line<'a>(&'a AuditRecord);
+struct AuditLine<'a>(&'a AuditRecord);
 
-impl Display for Line<'_> {
+impl Display for AuditLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         let r = self.0;
         write!(f, "audit number={}", r.number)?;
@@ -79,7 +79,7 @@ mod tests {
             outcome: AuditOutcome::Refused,
         };
         assert_eq!(
-            Line(&record).to_string(),
+            AuditLine(&record).to_string(),
             "audit number=7 who=\"operator/ada\" from=\"192.0.2.7:40001\" call=\"ScaleService\" project=\"shop\" \
              object=\"service/web\" detail=\"a\\\" outcome=\\\"done\\n\" outcome=\"refused\""
         );

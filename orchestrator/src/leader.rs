@@ -58,9 +58,9 @@ async fn lead(
         }
         if !round.plan.is_empty() {
             match propose(raft, round.plan).await {
-                Proposed::Made => {}
-                Proposed::Pause => tokio::time::sleep(Duration::from_millis(PAUSE_MS)).await,
-                Proposed::Lost => return,
+                PlanOutcome::Made => {}
+                PlanOutcome::Pause => tokio::time::sleep(Duration::from_millis(PAUSE_MS)).await,
+                PlanOutcome::Lost => return,
             }
             let Some(after) = raft.now() else { return };
             term.proposed(std::iter::from_fn(|| events.try_recv().ok()), after);
@@ -118,13 +118,13 @@ async fn raise_version(raft: &RaftHandle, command: Command) -> bool {
     true
 }
 
-enum Proposed {
+enum PlanOutcome {
     Made,
     Pause,
     Lost,
 }
 
-async fn propose(raft: &RaftHandle, plan: Plan) -> Proposed {
+async fn propose(raft: &RaftHandle, plan: Plan) -> PlanOutcome {
     for planned in &plan.changes {
         tracing::info!(change = %planned.change, reason = %planned.reason, "decided");
     }
@@ -133,16 +133,16 @@ async fn propose(raft: &RaftHandle, plan: Plan) -> Proposed {
             for (index, why) in &rejected {
                 tracing::debug!(index, why, "planned change rejected as stale");
             }
-            if accepted > 0 { Proposed::Made } else { Proposed::Pause }
+            if accepted > 0 { PlanOutcome::Made } else { PlanOutcome::Pause }
         }
         Ok(Applied { outcome, .. }) => {
             tracing::error!(?outcome, "unexpected outcome for a plan");
-            Proposed::Pause
+            PlanOutcome::Pause
         }
-        Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => Proposed::Lost,
+        Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => PlanOutcome::Lost,
         Err(error) => {
             tracing::warn!(%error, "cannot commit the plan");
-            Proposed::Pause
+            PlanOutcome::Pause
         }
     }
 }

@@ -22,7 +22,7 @@ pub struct Logs {
     client: Client,
     request: v1::LogsRequest,
     stream: Option<Incoming<v1::LogChunk>>,
-    tasks: BTreeMap<u64, Progress>,
+    tasks: BTreeMap<u64, LogCursor>,
     /// The newest line timestamp seen so far.
     latest_unix_ns: u64,
     lost: Option<Outage>,
@@ -32,7 +32,7 @@ pub struct Logs {
 
 /// How far one container's output was read.
 #[derive(Debug, Default)]
-struct Progress {
+struct LogCursor {
     position: LogPosition,
     /// When the agent opened the log, by the node's clock.
     opened_at_unix_ms: u64,

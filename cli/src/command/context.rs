@@ -44,7 +44,7 @@ pub fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {
 }
 
 #[derive(Debug, Serialize)]
-struct Context {
+struct ContextRow {
     name: String,
     state: &'static str,
     current: bool,
@@ -63,7 +63,7 @@ pub fn list(session: &mut Session, output: Output) -> Result<Exit, Failure> {
     for name in contexts.names() {
         let current = current.as_ref() == Some(&name);
         items.push(match contexts.kept(&name) {
-            Ok(kept) => Context {
+            Ok(kept) => ContextRow {
                 state: if kept.is_over(now) { "expired" } else { "valid" },
                 current,
                 operator: kept.subject().map(|subject| subject.name()).unwrap_or_default(),
@@ -92,7 +92,7 @@ pub fn list(session: &mut Session, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn table(items: &[Context], width: Option<usize>) -> String {
+fn table(items: &[ContextRow], width: Option<usize>) -> String {
     let mut table = Table::new(&["NAME", "IN USE", "OPERATOR", "SERVERS", "CERTIFICATE"]);
     for context in items {
         let left = if context.left_ms == 0 { "expired".to_owned() } else { format!("{} left", age(context.left_ms)) };

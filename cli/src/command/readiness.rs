@@ -83,7 +83,7 @@ pub struct Trouble {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum TroubleKind {
     Pull,
     Prepare,
     Crash,
@@ -98,7 +98,7 @@ enum Kind {
 #[derive(Debug)]
 pub struct Judge {
     goal: WaitGoal,
-    troubles_since: BTreeMap<(String, Kind), u64>,
+    troubles_since: BTreeMap<(String, TroubleKind), u64>,
     ready_since: BTreeMap<(u64, u32), u64>,
     taken_since: Option<u64>,
 }
@@ -316,7 +316,7 @@ impl Judge {
         counts && ports && self.current(snapshot, name).all(|t| self.holds(t, snapshot.at_unix_ms, now_ms))
     }
 
-    fn troubles(&self, snapshot: &v1::Snapshot, now_ms: u64) -> Vec<(Kind, Trouble)> {
+    fn troubles(&self, snapshot: &v1::Snapshot, now_ms: u64) -> Vec<(TroubleKind, Trouble)> {
         let mut found = Vec::new();
         let alone = !self.goal.services.keys().any(|name| self.moves(snapshot, name));
         for name in self.goal.services.keys() {
@@ -342,16 +342,16 @@ impl Judge {
                 found.extend(self.of_task(task, snapshot.at_unix_ms, now_ms, alone, old_ready));
             }
             if service.unplaced > 0 {
-                found.push((Kind::Unplaceable, about(subject.clone(), &service.reason)));
+                found.push((TroubleKind::Unplaceable, about(subject.clone(), &service.reason)));
             } else if service.state() == Some(ServiceState::Failed)
                 && self.current(snapshot, name).all(|t| t.state() != Some(TaskState::Failed))
             {
-                found.push((Kind::Ended, about(subject.clone(), &service.reason)));
+                found.push((TroubleKind::Ended, about(subject.clone(), &service.reason)));
             }
             let port = service.ports.iter().find(|p| !p.problem.is_empty());
-            found.extend(port.map(|p| (Kind::Port, about(subject, &port_problem(p)))));
+            found.extend(port.map(|p| (TroubleKind::Port, about(subject, &port_problem(p)))));
         }
-        found.extend(no_node(snapshot).map(|trouble| (Kind::Nodes, trouble)));
+        found.extend(no_node(snapshot).map(|trouble| (TroubleKind::Nodes, trouble)));
         found
     }
 
@@ -369,7 +369,7 @@ impl Judge {
         now_ms: u64,
         alone: bool,
         old_ready: usize,
-    ) -> Vec<(Kind, Trouble)> {
+    ) -> Vec<(TroubleKind, Trouble)> {
         let status = task.status.clone().unwrap_or_default();
         let words = [task.reason.as_str(), status.message.as_str()].into_iter().find(|w| !w.is_empty()).unwrap_or("");
         let trouble =
@@ -379,24 +379,25 @@ impl Judge {
         }
         if status.phase() == v1::Phase::Failed {
             let pull = [Cause::of(&status.message), Cause::of(words)].contains(&Cause::ImagePull);
-            let kind = if pull { Kind::Pull } else { Kind::Prepare };
+            let kind = if pull { TroubleKind::Pull } else { TroubleKind::Prepare };
             return vec![(kind, trouble(words.to_owned()))];
         }
         if status.failures_in_a_row >= CRASHES {
             let told = trouble(crash_words(&status, words));
-            let both = [(Kind::CrashAlone, told.clone()), (Kind::Crash, told)];
+            let both = [(TroubleKind::CrashAlone, told.clone()), (TroubleKind::Crash, told)];
             return both.into_iter().skip(usize::from(!alone)).collect();
         }
         if task.state() == Some(TaskState::Failed) {
-            vec![(Kind::Ended, trouble(words.to_owned()))]
+            vec![(TroubleKind::Ended, trouble(words.to_owned()))]
         } else {
             Vec::new()
         }
     }
 
     /// Returns the problems that have lasted long enough to count, and forgets those that have cleared.
-    fn lasting(&mut self, troubles: Vec<(Kind, Trouble)>, now_ms: u64) -> Vec<Trouble> {
-        let keys: BTreeSet<(String, Kind)> = troubles.iter().map(|(kind, t)| (t.subject.clone(), *kind)).collect();
+    fn lasting(&mut self, troubles: Vec<(TroubleKind, Trouble)>, now_ms: u64) -> Vec<Trouble> {
+        let keys: BTreeSet<(String, TroubleKind)> =
+            troubles.iter().map(|(kind, t)| (t.subject.clone(), *kind)).collect();
         self.troubles_since.retain(|key, _| keys.contains(key));
         for key in keys {
             self.troubles_since.entry(key).or_insert(now_ms);
@@ -424,13 +425,17 @@ fn project_of(service: &v1::Service) -> &str {
     service.key.as_ref().map_or("", |k| k.project.as_str())
 }
 
-fn patience_ms(kind: Kind, single: bool) -> u64 {
+fn patience_ms(kind: TroubleKind, single: bool) -> u64 {
     match kind {
-        Kind::Pull => 0,
-        Kind::CrashAlone if single => 0,
-        Kind::CrashAlone | Kind::Prepare | Kind::Ended | Kind::Port | Kind::Unplaceable => PATIENCE_MS,
-        Kind::Crash => PATIENCE_CRASH_MS,
-        Kind::Nodes => PATIENCE_NODES_MS,
+        TroubleKind::Pull => 0,
+        TroubleKind::CrashAlone if single => 0,
+        TroubleKind::CrashAlone
+        | TroubleKind::Prepare
+        | TroubleKind::Ended
+        | TroubleKind::Port
+        | TroubleKind::Unplaceable => PATIENCE_MS,
+        TroubleKind::Crash => PATIENCE_CRASH_MS,
+        TroubleKind::Nodes => PATIENCE_NODES_MS,
     }
 }
 

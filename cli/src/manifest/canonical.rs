@@ -63,7 +63,7 @@ pub fn config(options: &LoadOptions, sources: &dyn Sources, interpolates: bool) 
     let Some(Assembled { root, name, is_named, profiles }) = assembled.filter(|_| !cx.has_problems()) else {
         return Err(cx.finish().0);
     };
-    let files = if interpolates { files(&mut cx, &root) } else { Files::new() };
+    let files = if interpolates { files(&mut cx, &root) } else { MergedVariables::new() };
     if cx.has_problems() {
         return Err(cx.finish().0);
     }
@@ -76,10 +76,10 @@ pub fn config(options: &LoadOptions, sources: &dyn Sources, interpolates: bool) 
 }
 
 /// Each service's environment and labels, with `env_file` and `label_file` merged in.
-type Files = BTreeMap<String, [Map<String, Json>; 2]>;
+type MergedVariables = BTreeMap<String, [Map<String, Json>; 2]>;
 
-fn files(cx: &mut Context<'_>, root: &Node) -> Files {
-    let mut files = Files::new();
+fn files(cx: &mut Context<'_>, root: &Node) -> MergedVariables {
+    let mut files = MergedVariables::new();
     let Some(Value::Map(services)) = root.get("services").map(|e| &e.value.value) else { return files };
     for entry in services.iter().filter(|e| matches!(e.value.value, Value::Map(_))) {
         let field = Field { path: format!("services.{}", entry.key), at: entry.at, node: &entry.value };
@@ -93,7 +93,7 @@ fn files(cx: &mut Context<'_>, root: &Node) -> Files {
     files
 }
 
-fn document(cx: &mut Context<'_>, root: Node, mut files: Files) -> Document {
+fn document(cx: &mut Context<'_>, root: Node, mut files: MergedVariables) -> Document {
     let mut document = Document::default();
     let Value::Map(sections) = root.value else { return document };
     for Entry { key, value, .. } in sections {

@@ -106,7 +106,7 @@ pub fn check(options: &LoadOptions, sources: &dyn Sources) -> CheckReport {
     if cx.has_left_out() {
         return wrong_all_over(cx, assembled, lowered);
     }
-    let files = Files::of(cx.names());
+    let files = FileIndex::of(cx.names());
     let (record, replaced) = (cx.take_record(), std::mem::take(&mut cx.replaced));
     let (problems, notices) = cx.finish();
     let key_places = key_places(&files, &problems, &notices, &record, assembled.as_ref());
@@ -135,7 +135,7 @@ fn wrong_all_over(cx: Context<'_>, assembled: Option<Assembled>, lowered: Option
 
 /// Finds the key paths at the positions of all errors and notices.
 fn key_places(
-    files: &Files,
+    files: &FileIndex,
     problems: &[Problem],
     notices: &[Notice],
     record: &[(String, Mark)],
@@ -155,7 +155,7 @@ fn key_places(
 type Place = (u16, u32, u32);
 
 /// Maps file names to indexes and back. A file that was read twice gets one index.
-struct Files {
+struct FileIndex {
     names: Vec<Arc<str>>,
     /// The first index of each file name.
     numbers: HashMap<Arc<str>, u16>,
@@ -163,13 +163,13 @@ struct Files {
     first: Vec<u16>,
 }
 
-// === impl Files ===
+// === impl FileIndex ===
 
-impl Files {
-    fn of(names: Vec<Arc<str>>) -> Files {
+impl FileIndex {
+    fn of(names: Vec<Arc<str>>) -> FileIndex {
         let mut numbers: HashMap<Arc<str>, u16> = HashMap::new();
         let first = names.iter().zip(0..).map(|(name, n)| *numbers.entry(name.clone()).or_insert(n)).collect();
-        Files { names, numbers, first }
+        FileIndex { names, numbers, first }
     }
 
     fn number(&self, name: &str) -> Option<u16> {
@@ -207,7 +207,7 @@ struct Row {
 
 /// Working state for attributing errors and notices to keys.
 struct Bench {
-    files: Files,
+    files: FileIndex,
     /// One row per recorded key, sorted by position and path.
     rows: Vec<Row>,
     /// Messages that match no row, by position and path.
@@ -221,7 +221,7 @@ struct Bench {
 // === impl Bench ===
 
 impl Bench {
-    fn new(files: Files, record: Vec<(String, Mark)>, key_places: KeyPlaces) -> Bench {
+    fn new(files: FileIndex, record: Vec<(String, Mark)>, key_places: KeyPlaces) -> Bench {
         let row = |(path, at)| Row { place: files.place(at), path, verdict: Verdict::Honoured, said: Vec::new() };
         let mut rows: Vec<Row> = record.into_iter().map(row).collect();
         rows.sort_by(|a, b| (a.place, &a.path).cmp(&(b.place, &b.path)));

@@ -29,7 +29,7 @@ impl Api {
             return Err(Status::new(Code::OutOfRange, message));
         }
         let reader =
-            Reader { filter, last_sent: request.after, looked_until: 0, began_with: state.events_made(), request };
+            EventCursor { filter, last_sent: request.after, looked_until: 0, began_with: state.events_made(), request };
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(reader.follow(self.clone(), sender));
         Ok(Box::pin(ReceiverStream::new(receiver)))
@@ -68,7 +68,7 @@ fn is_part(subject: &str, name: &str) -> bool {
     subject.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '.']))
 }
 
-struct Reader {
+struct EventCursor {
     request: v1::WatchEventsRequest,
     filter: Filter,
     /// Number of the last event examined; `None` starts at the oldest retained event.
@@ -79,9 +79,9 @@ struct Reader {
     began_with: u64,
 }
 
-// === impl Reader ===
+// === impl EventCursor ===
 
-impl Reader {
+impl EventCursor {
     async fn follow(mut self, api: Api, sender: mpsc::Sender<Result<v1::EventBatch, Status>>) {
         let mut states = api.state.clone();
         let mut skip = None;

@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use self::merge::{Merge, MergeStep};
-use self::reader::{Event, Reader};
+use self::reader::{Reader, ReaderEvent};
 use super::{Api, Flow};
 use crate::engine::model::Task;
 use crate::engine::{State, explain};
@@ -164,7 +164,7 @@ struct Reading {
     stop: CancellationToken,
     readers: BTreeMap<TaskId, AbortOnDropHandle<()>>,
     merge: Merge<OwnedSemaphorePermit>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<ReaderEvent>,
     begun: Instant,
     answer: Out,
     /// Lines buffered for the next message.
@@ -175,7 +175,7 @@ struct Reading {
 // === impl Reading ===
 
 impl Reading {
-    async fn run(mut self, mut arriving: mpsc::UnboundedReceiver<Event>) {
+    async fn run(mut self, mut arriving: mpsc::UnboundedReceiver<ReaderEvent>) {
         let ended = self.read(&mut arriving).await;
         let last = match ended {
             Ok(()) => Ok(v1::LogChunk { complete: true, ..v1::LogChunk::default() }),
@@ -185,7 +185,7 @@ impl Reading {
         let _ = self.answer.send(last).await;
     }
 
-    async fn read(&mut self, arriving: &mut mpsc::UnboundedReceiver<Event>) -> Result<(), Status> {
+    async fn read(&mut self, arriving: &mut mpsc::UnboundedReceiver<ReaderEvent>) -> Result<(), Status> {
         self.open_new(!self.resumes)?;
         self.tell_services_without_tasks();
         loop {
@@ -270,12 +270,12 @@ impl Reading {
         }
     }
 
-    fn take_in(&mut self, event: Event) {
+    fn take_in(&mut self, event: ReaderEvent) {
         let now_ms = self.now_ms();
         match event {
-            Event::Lines(lines, permit) => self.merge.push(lines, permit, now_ms),
-            Event::Note(note) => self.waiting.push(note),
-            Event::Over(task) => self.merge.end(task),
+            ReaderEvent::Lines(lines, permit) => self.merge.push(lines, permit, now_ms),
+            ReaderEvent::Note(note) => self.waiting.push(note),
+            ReaderEvent::Over(task) => self.merge.end(task),
         }
     }
 

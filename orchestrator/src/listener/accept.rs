@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::conn::{Conn, ConnectionSlot, Peer};
-use super::connection_table::{ConnectionTable, Ended};
+use super::connection_table::{CloseSignal, ConnectionTable};
 
 /// Initial and maximum backoff after `accept` fails.
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
@@ -142,7 +142,7 @@ async fn greet(
     address: SocketAddr,
     config: Arc<ServerConfig>,
     slot: ConnectionSlot,
-    mut ended: Ended,
+    mut ended: CloseSignal,
 ) -> Option<Conn> {
     let handshake = TlsAcceptor::from(config).accept(socket).into_fallible();
     let done = tokio::select! {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::connection_table::{ConnectionTable, Ended};
+use super::connection_table::{CloseSignal, ConnectionTable};
 use super::guard::Ticket;
 
 /// An anonymous peer's activity is recorded at most this many times per idle timeout, so most reads take no lock.
@@ -39,7 +39,7 @@ pub(super) struct ConnectionSlot {
 pub struct Conn {
     stream: TlsStream<TcpStream>,
     peer: Arc<Peer>,
-    ended: Option<Ended>,
+    ended: Option<CloseSignal>,
     noted: Option<Instant>,
     slot: ConnectionSlot,
 }
@@ -69,7 +69,7 @@ impl Drop for ConnectionSlot {
 // === impl Conn ===
 
 impl Conn {
-    pub(super) fn new(stream: TlsStream<TcpStream>, peer: Peer, slot: ConnectionSlot, ended: Ended) -> Conn {
+    pub(super) fn new(stream: TlsStream<TcpStream>, peer: Peer, slot: ConnectionSlot, ended: CloseSignal) -> Conn {
         let noted = peer.certificate.is_none().then(Instant::now);
         Conn { stream, peer: Arc::new(peer), ended: Some(ended), noted, slot }
     }

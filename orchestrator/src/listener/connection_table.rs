@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use super::guard::{Admitted, Due, Evicted, Guard, Limit, Open, Ticket};
 use super::limits::Limits;
-use super::meter::{Counts, Words};
+use super::meter::{Counts, SummaryThrottle};
 
 /// Held by the guard. Sending on it or dropping it closes the connection.
 pub(super) type End = oneshot::Sender<()>;
 /// Held by the connection; resolves when it must close.
-pub(super) type Ended = oneshot::Receiver<()>;
+pub(super) type CloseSignal = oneshot::Receiver<()>;
 
 /// All connections of one listener.
 #[derive(Debug)]
@@ -36,14 +36,15 @@ pub struct Meter(Arc<ConnectionTable>);
 struct TableState {
     guard: Guard<End>,
     counts: Counts,
-    words: Words,
+    words: SummaryThrottle,
 }
 
 // === impl ConnectionTable ===
 
 impl ConnectionTable {
     pub(super) fn new(limits: Limits) -> ConnectionTable {
-        let state = TableState { guard: Guard::new(limits), counts: Counts::default(), words: Words::default() };
+        let state =
+            TableState { guard: Guard::new(limits), counts: Counts::default(), words: SummaryThrottle::default() };
         ConnectionTable { begun: Instant::now(), limits, state: Mutex::new(state), changed: Notify::new() }
     }
 
@@ -52,7 +53,7 @@ impl ConnectionTable {
     }
 
     /// Registers a newly accepted socket. Returns `None` if a limit forbids its handshake.
-    pub(super) fn arrive(&self, address: IpAddr) -> Option<(Ticket, Ended)> {
+    pub(super) fn arrive(&self, address: IpAddr) -> Option<(Ticket, CloseSignal)> {
         let (end, ended) = oneshot::channel();
         let now = self.now();
         let mut state = self.lock();

@@ -25,7 +25,7 @@ pub(super) struct Ticket(u64);
 
 /// The key for per-address limits: an IPv4 address, or an IPv6 /64, because one host can use all of its /64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Origin(IpAddr);
+pub(super) struct SourceAddress(IpAddr);
 
 /// The limit that caused a connection to be rejected or evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +69,7 @@ pub(super) enum Due {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum ConnectionPhase {
     Handshake { until: Duration },
     Stranger { heard: Duration },
     Known,
@@ -77,8 +77,8 @@ enum Phase {
 
 #[derive(Debug)]
 struct Entry<F> {
-    origin: Origin,
-    phase: Phase,
+    origin: SourceAddress,
+    phase: ConnectionPhase,
     end: F,
 }
 
@@ -96,7 +96,7 @@ pub(super) struct Guard<F> {
     limits: Limits,
     last: u64,
     entries: BTreeMap<Ticket, Entry<F>>,
-    origins: BTreeMap<Origin, Held>,
+    origins: BTreeMap<SourceAddress, Held>,
     handshakes: BTreeSet<Ticket>,
     strangers: BTreeSet<(Duration, Ticket)>,
     known: usize,
@@ -112,15 +112,15 @@ pub struct Open {
     pub known: usize,
 }
 
-// === impl Origin ===
+// === impl SourceAddress ===
 
-impl From<IpAddr> for Origin {
+impl From<IpAddr> for SourceAddress {
     fn from(address: IpAddr) -> Self {
         match address.to_canonical() {
-            IpAddr::V4(v4) => Origin(v4.into()),
+            IpAddr::V4(v4) => SourceAddress(v4.into()),
             IpAddr::V6(v6) => {
                 let [a, b, c, d, ..] = v6.segments();
-                Origin(Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0).into())
+                SourceAddress(Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0).into())
             }
         }
     }
@@ -167,7 +167,7 @@ impl<F> Guard<F> {
     /// Admits a new connection to the handshake phase, evicting an older handshake if necessary.
     pub(super) fn arrive(
         &mut self,
-        origin: Origin,
+        origin: SourceAddress,
         end: F,
         now: Duration,
     ) -> Result<(Ticket, Option<Evicted<F>>), Limit> {
@@ -175,7 +175,7 @@ impl<F> Guard<F> {
         let evicted = evicted.and_then(|(ticket, limit)| Some(Evicted { end: self.leave(ticket)?, limit }));
         self.last += 1;
         let ticket = Ticket(self.last);
-        let phase = Phase::Handshake { until: now + self.limits.handshake_deadline };
+        let phase = ConnectionPhase::Handshake { until: now + self.limits.handshake_deadline };
         self.entries.insert(ticket, Entry { origin, phase, end });
         self.list(ticket, origin, phase);
         Ok((ticket, evicted))
@@ -194,7 +194,7 @@ impl<F> Guard<F> {
             }
         };
         self.unlist(ticket, origin, phase);
-        let phase = if is_known { Phase::Known } else { Phase::Stranger { heard: now } };
+        let phase = if is_known { ConnectionPhase::Known } else { ConnectionPhase::Stranger { heard: now } };
         if let Some(entry) = self.entries.get_mut(&ticket) {
             entry.phase = phase;
         }
@@ -203,7 +203,7 @@ impl<F> Guard<F> {
     }
 
     /// Picks the handshake to evict for a new one, if a limit is reached.
-    fn room_for_handshake(&self, origin: Origin) -> Result<Option<(Ticket, Limit)>, Limit> {
+    fn room_for_handshake(&self, origin: SourceAddress) -> Result<Option<(Ticket, Limit)>, Limit> {
         let oldest = |held: Option<&Held>| held.and_then(|held| held.handshakes.first().copied());
         let own = self.origins.get(&origin);
         let (handshakes, all) = own.map_or((0, 0), |held| (held.handshakes.len(), held.count()));
@@ -226,7 +226,7 @@ impl<F> Guard<F> {
     }
 
     /// Picks the anonymous connection to evict for a new one, if a limit is reached.
-    fn room_for_stranger(&self, origin: Origin, now: Duration) -> Result<Option<(Ticket, Limit)>, Limit> {
+    fn room_for_stranger(&self, origin: SourceAddress, now: Duration) -> Result<Option<(Ticket, Limit)>, Limit> {
         let is_long = |heard: Duration| now.saturating_sub(heard) >= self.limits.stranger_yields;
         let own = self.origins.get(&origin).map_or(0, |held| held.strangers.len());
         if own >= self.limits.strangers_per_address {
@@ -253,8 +253,8 @@ impl<F> Guard<F> {
     pub(super) fn heard(&mut self, ticket: Ticket, now: Duration) {
         let Some(entry) = self.entries.get_mut(&ticket) else { return };
         let (origin, before) = (entry.origin, entry.phase);
-        if let Phase::Stranger { .. } = before {
-            let phase = Phase::Stranger { heard: now };
+        if let ConnectionPhase::Stranger { .. } = before {
+            let phase = ConnectionPhase::Stranger { heard: now };
             entry.phase = phase;
             self.unlist(ticket, origin, before);
             self.list(ticket, origin, phase);
@@ -285,7 +285,7 @@ impl<F> Guard<F> {
     fn first_due(&self) -> Option<(Ticket, Duration, Due)> {
         // All handshakes have the same timeout, so the oldest expires first.
         let handshake = self.handshakes.first().and_then(|ticket| match self.entries.get(ticket)?.phase {
-            Phase::Handshake { until } => Some((*ticket, until, Due::Handshake)),
+            ConnectionPhase::Handshake { until } => Some((*ticket, until, Due::Handshake)),
             _ => None,
         });
         let idle =
@@ -310,36 +310,36 @@ impl<F> Guard<F> {
         Open { handshakes: self.handshakes.len(), strangers: self.strangers.len(), known: self.known }
     }
 
-    fn list(&mut self, ticket: Ticket, origin: Origin, phase: Phase) {
+    fn list(&mut self, ticket: Ticket, origin: SourceAddress, phase: ConnectionPhase) {
         let held = self.origins.entry(origin).or_default();
         match phase {
-            Phase::Handshake { .. } => {
+            ConnectionPhase::Handshake { .. } => {
                 held.handshakes.insert(ticket);
                 self.handshakes.insert(ticket);
             }
-            Phase::Stranger { heard } => {
+            ConnectionPhase::Stranger { heard } => {
                 held.strangers.insert((heard, ticket));
                 self.strangers.insert((heard, ticket));
             }
-            Phase::Known => {
+            ConnectionPhase::Known => {
                 held.known += 1;
                 self.known += 1;
             }
         }
     }
 
-    fn unlist(&mut self, ticket: Ticket, origin: Origin, phase: Phase) {
+    fn unlist(&mut self, ticket: Ticket, origin: SourceAddress, phase: ConnectionPhase) {
         let Some(held) = self.origins.get_mut(&origin) else { return };
         match phase {
-            Phase::Handshake { .. } => {
+            ConnectionPhase::Handshake { .. } => {
                 held.handshakes.remove(&ticket);
                 self.handshakes.remove(&ticket);
             }
-            Phase::Stranger { heard } => {
+            ConnectionPhase::Stranger { heard } => {
                 held.strangers.remove(&(heard, ticket));
                 self.strangers.remove(&(heard, ticket));
             }
-            Phase::Known => {
+            ConnectionPhase::Known => {
                 held.known -= 1;
                 self.known -= 1;
             }

@@ -35,7 +35,7 @@ pub struct Counts {
 
 /// Rate limiter for the log summary: the counters and the time at the last one.
 #[derive(Debug, Default)]
-pub(super) struct Words {
+pub(super) struct SummaryThrottle {
     last: Counts,
     at: Option<Duration>,
 }
@@ -54,9 +54,9 @@ impl Counts {
     }
 }
 
-// === impl Words ===
+// === impl SummaryThrottle ===
 
-impl Words {
+impl SummaryThrottle {
     /// Returns a summary of rejections since the last one, if there were any and the rate limit allows.
     pub(super) fn due(&mut self, counts: &Counts, now: Duration) -> Option<String> {
         let is_early = self.at.is_some_and(|at| now.saturating_sub(at) < SAID_EVERY);
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_flood_is_one_line_in_ten_seconds() {
-        let (mut words, mut counts) = (Words::default(), Counts::default());
+        let (mut words, mut counts) = (SummaryThrottle::default(), Counts::default());
         assert_eq!(words.due(&counts, Duration::ZERO), None, "nothing happened");
         let mut said = Vec::new();
         for second in 0..=20 {

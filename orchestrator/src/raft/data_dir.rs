@@ -23,16 +23,16 @@ pub(super) struct DataDir {
 
 /// Shared by everything with open files. Dropping the last reference unlocks the directory and signals shutdown.
 #[derive(Debug)]
-pub(super) struct Guard {
+pub(super) struct DirectoryLock {
     _dir: DataDir,
     _closed: oneshot::Sender<()>,
 }
 
 impl DataDir {
     /// Shares the lock; the receiver resolves when nobody holds it any more.
-    pub(super) fn share(self) -> (Arc<Guard>, oneshot::Receiver<()>) {
+    pub(super) fn share(self) -> (Arc<DirectoryLock>, oneshot::Receiver<()>) {
         let (closed, on_close) = oneshot::channel();
-        (Arc::new(Guard { _dir: self, _closed: closed }), on_close)
+        (Arc::new(DirectoryLock { _dir: self, _closed: closed }), on_close)
     }
 
     /// Creates the directory if needed and locks it.

@@ -16,7 +16,7 @@ const CACHE_BYTES: u64 = 16 << 20;
 
 /// The old log's raw frames, not decoded.
 #[derive(Debug, Default)]
-pub(super) struct Earlier {
+pub(super) struct SledLog {
     /// Metadata records, such as the vote, by name.
     pub(super) records: Vec<(String, Vec<u8>)>,
     /// Entries by index.
@@ -29,7 +29,7 @@ pub(super) fn exists(dir: &Path) -> bool {
 }
 
 /// Reads the whole sled log. Corruption is an error and is not repaired. Blocks.
-pub(super) fn read(dir: &Path) -> Result<Earlier, RaftError> {
+pub(super) fn read(dir: &Path) -> Result<SledLog, RaftError> {
     remove_unfinished(dir).map_err(RaftError::io("clean", dir))?;
     let unusable = |e: sled::Error| {
         let cause = match &e {
@@ -40,7 +40,7 @@ pub(super) fn read(dir: &Path) -> Result<Earlier, RaftError> {
     };
     let opened = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES).flush_every_ms(None).open();
     let database = opened.map_err(unusable)?;
-    let mut earlier = Earlier::default();
+    let mut earlier = SledLog::default();
     for found in &database.open_tree("meta").map_err(unusable)? {
         let (name, frame) = found.map_err(unusable)?;
         earlier.records.push((String::from_utf8_lossy(&name).into_owned(), frame.to_vec()));
@@ -81,7 +81,7 @@ pub(super) mod tests {
     use super::*;
 
     /// Writes a sled log in the format of older releases.
-    pub(in crate::raft) fn write(dir: &Path, earlier: &Earlier) {
+    pub(in crate::raft) fn write(dir: &Path, earlier: &SledLog) {
         let database = sled::Config::new().path(dir).flush_every_ms(None).open().unwrap();
         let (meta, log) = (database.open_tree("meta").unwrap(), database.open_tree("log").unwrap());
         for (name, frame) in &earlier.records {
@@ -100,7 +100,7 @@ pub(super) mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert!(!exists(dir.path()));
         let entries = vec![(3, vec![7; 20_000]), (4, vec![8; 10])];
-        let earlier = Earlier { records: vec![("vote".to_owned(), vec![1, 2])], entries };
+        let earlier = SledLog { records: vec![("vote".to_owned(), vec![1, 2])], entries };
         write(dir.path(), &earlier);
         assert!(exists(dir.path()));
         let read = read(dir.path()).unwrap();

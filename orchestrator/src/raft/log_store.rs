@@ -26,8 +26,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::codec;
-use super::data_dir::Guard;
-use super::earlier::{self, Earlier};
+use super::data_dir::DirectoryLock;
+use super::earlier::{self, SledLog};
 use super::error::RaftError;
 use super::fault::{Fault, held};
 use super::meter::Meter;
@@ -69,7 +69,7 @@ struct Store {
     bounds: Mutex<Bounds>,
     recent: Mutex<Recent>,
     /// Dropped last, so that the files are closed before the directory is unlocked.
-    guard: Option<Arc<Guard>>,
+    guard: Option<Arc<DirectoryLock>>,
 }
 
 impl Debug for Store {
@@ -135,7 +135,7 @@ impl LogStore {
     }
 
     /// Keeps the directory locked as long as any clone lives. To be called before it is shared.
-    pub(super) fn hold(&mut self, guard: Arc<Guard>) {
+    pub(super) fn hold(&mut self, guard: Arc<DirectoryLock>) {
         if let Some(store) = Arc::get_mut(&mut self.store) {
             store.guard = Some(guard);
         }
@@ -157,7 +157,7 @@ fn prepare(dir: &Path) -> Result<(), RaftError> {
     }
     let takes_over = earlier::exists(dir);
     if !path.exists() {
-        let earlier = if takes_over { earlier::read(dir)? } else { Earlier::default() };
+        let earlier = if takes_over { earlier::read(dir)? } else { SledLog::default() };
         let make = || {
             let database = Database::create(&unfinished).map_err(io::Error::other)?;
             write(&database, |tables| {
@@ -203,16 +203,16 @@ fn open_database(dir: &Path) -> Result<Database, RaftError> {
 // === The store, blocking ===
 
 /// The tables of one write transaction.
-struct Tables<'t> {
+struct WriteTables<'t> {
     log: Table<'t, u64, &'static [u8]>,
     meta: Table<'t, &'static str, &'static [u8]>,
 }
 
 /// One transaction, durable when this returns.
-fn write(database: &Database, act: impl FnOnce(&mut Tables<'_>) -> io::Result<()>) -> io::Result<()> {
+fn write(database: &Database, act: impl FnOnce(&mut WriteTables<'_>) -> io::Result<()>) -> io::Result<()> {
     let transaction = database.begin_write().map_err(io::Error::other)?;
     {
-        let mut tables = Tables {
+        let mut tables = WriteTables {
             log: transaction.open_table(LOG).map_err(io::Error::other)?,
             meta: transaction.open_table(META).map_err(io::Error::other)?,
         };
@@ -221,9 +221,9 @@ fn write(database: &Database, act: impl FnOnce(&mut Tables<'_>) -> io::Result<()
     transaction.commit().map_err(io::Error::other)
 }
 
-// === impl Tables ===
+// === impl WriteTables ===
 
-impl Tables<'_> {
+impl WriteTables<'_> {
     fn put<T: Serialize>(&mut self, key: &str, value: &T) -> io::Result<()> {
         let frame = codec::seal(0, value).map_err(io::Error::other)?;
         self.meta.insert(key, frame.as_slice()).map_err(io::Error::other)?;
@@ -243,7 +243,7 @@ impl Tables<'_> {
 }
 
 impl Store {
-    fn write(&self, act: impl FnOnce(&mut Tables<'_>) -> io::Result<()>) -> io::Result<()> {
+    fn write(&self, act: impl FnOnce(&mut WriteTables<'_>) -> io::Result<()>) -> io::Result<()> {
         write(&self.database, act)
     }
 
@@ -319,7 +319,7 @@ impl Store {
     }
 
     /// Runs a write transaction that also persists the commit index, if it has changed.
-    fn write_with_committed(&self, act: impl FnOnce(&mut Tables<'_>) -> io::Result<()>) -> io::Result<()> {
+    fn write_with_committed(&self, act: impl FnOnce(&mut WriteTables<'_>) -> io::Result<()>) -> io::Result<()> {
         let committed = {
             let mut bounds = held(&self.bounds);
             let moved = bounds.committed.filter(|_| !bounds.committed_is_written);
@@ -384,7 +384,7 @@ impl LogStore {
         Self::tamper(dir, |tables| drop(tables.log.remove(index).unwrap().expect("there is such an entry")));
     }
 
-    fn tamper(dir: &Path, change: impl FnOnce(&mut Tables<'_>)) {
+    fn tamper(dir: &Path, change: impl FnOnce(&mut WriteTables<'_>)) {
         let database = open_database(dir).unwrap();
         write(&database, |tables| {
             change(tables);
@@ -408,6 +408,6 @@ impl LogStore {
         let entries = log.range::<u64>(..).unwrap().map(entry).collect::<Result<_, redb::StorageError>>().unwrap();
         drop((log, meta, reading, database));
         fs::remove_file(dir.join(DATABASE_FILE)).unwrap();
-        earlier::tests::write(dir, &Earlier { records, entries });
+        earlier::tests::write(dir, &SledLog { records, entries });
     }
 }

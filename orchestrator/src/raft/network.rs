@@ -149,19 +149,19 @@ impl Connection {
     }
 }
 
-type Refusal = RPCError<u64, BasicNode, CoreError<u64>>;
+type RpcFailure = RPCError<u64, BasicNode, CoreError<u64>>;
 
 impl RaftNetwork<TypeConfig> for Connection {
     async fn append_entries(
         &mut self,
         message: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Refusal> {
+    ) -> Result<AppendEntriesResponse<u64>, RpcFailure> {
         let answer = self.transport.append_entries(&self.to, message, option.hard_ttl()).await;
         self.noted(answer).map_err(Into::into)
     }
 
-    async fn vote(&mut self, message: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, Refusal> {
+    async fn vote(&mut self, message: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, RpcFailure> {
         let answer = self.transport.vote(&self.to, message, option.hard_ttl()).await;
         self.noted(answer).map_err(Into::into)
     }

@@ -14,7 +14,7 @@ use proto::revision::Revision;
 use tokio::sync::watch;
 
 use super::codec::{self, CodecError};
-use super::data_dir::Guard;
+use super::data_dir::DirectoryLock;
 use super::error::RaftError;
 use super::fault::held;
 use super::record::{self, SnapshotRecord};
@@ -36,7 +36,7 @@ pub(super) struct Snapshots {
     saved: Arc<watch::Sender<Revision>>,
     /// Serializes writes: two snapshots at the same index would share a temporary file.
     writing: Arc<Mutex<()>>,
-    guard: Option<Arc<Guard>>,
+    guard: Option<Arc<DirectoryLock>>,
 }
 
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ impl Snapshots {
     }
 
     /// Keeps the data directory locked while any clone lives, even one that is still writing. Call before cloning.
-    pub(super) fn hold(&mut self, guard: Arc<Guard>) {
+    pub(super) fn hold(&mut self, guard: Arc<DirectoryLock>) {
         self.guard = Some(guard);
     }
 

@@ -35,7 +35,7 @@ pub struct FileSelection {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum FilesError {
+pub enum BuildFilesError {
     #[error("{path} cannot be read: {cause}; exclude it in .dockerignore if it is not needed")]
     Read { path: PathBuf, cause: io::Error },
     /// BuildKit closed the stream.
@@ -51,7 +51,7 @@ struct Walk<'a> {
     pending: Vec<Stat>,
     /// The first path seen for each hard-linked file, by device and inode.
     linked: BTreeMap<(u64, u64), String>,
-    send: &'a mut dyn FnMut(Stat) -> Result<(), FilesError>,
+    send: &'a mut dyn FnMut(Stat) -> Result<(), BuildFilesError>,
 }
 
 // === impl Tree ===
@@ -61,8 +61,8 @@ impl Tree {
     pub fn walk(
         &self,
         wanted: &FileSelection,
-        send: &mut dyn FnMut(Stat) -> Result<(), FilesError>,
-    ) -> Result<(), FilesError> {
+        send: &mut dyn FnMut(Stat) -> Result<(), BuildFilesError>,
+    ) -> Result<(), BuildFilesError> {
         let paths = if self.leads_elsewhere(&wanted.paths) { Vec::new() } else { wanted.paths.clone() };
         let wanted = FileSelection { paths, ignore: wanted.ignore.clone() };
         let mut walk = Walk { tree: self, wanted: &wanted, pending: Vec::new(), linked: BTreeMap::new(), send };
@@ -74,8 +74,8 @@ impl Tree {
         &self,
         path: &str,
         part: usize,
-        send: &mut dyn FnMut(Vec<u8>) -> Result<(), FilesError>,
-    ) -> Result<(), FilesError> {
+        send: &mut dyn FnMut(Vec<u8>) -> Result<(), BuildFilesError>,
+    ) -> Result<(), BuildFilesError> {
         if let Some(text) = self.texts.get(path) {
             return text.chunks(part).try_for_each(|part| send(part.to_vec()));
         }
@@ -95,8 +95,8 @@ impl Tree {
         self.root.as_deref().unwrap_or(Path::new("/nonexistent")).join(path)
     }
 
-    fn unreadable(&self, path: &str, cause: io::Error) -> FilesError {
-        FilesError::Read { path: self.on_disk(path), cause }
+    fn unreadable(&self, path: &str, cause: io::Error) -> BuildFilesError {
+        BuildFilesError::Read { path: self.on_disk(path), cause }
     }
 
     /// Whether any of `paths` goes through a symlink. It could point anywhere, so the whole tree is then sent.
@@ -112,7 +112,7 @@ impl Tree {
     }
 
     /// The names in a directory, including in-memory files.
-    fn names(&self, inside: &str) -> Result<BTreeSet<String>, FilesError> {
+    fn names(&self, inside: &str) -> Result<BTreeSet<String>, BuildFilesError> {
         let below = if inside.is_empty() { String::new() } else { format!("{inside}/") };
         let of_texts = self.texts.keys().filter_map(|path| path.strip_prefix(&below)?.split('/').next());
         let mut names: BTreeSet<String> = of_texts.map(str::to_owned).collect();
@@ -144,7 +144,7 @@ impl FileSelection {
 // === impl Walk ===
 
 impl Walk<'_> {
-    fn directory(&mut self, inside: &str) -> Result<(), FilesError> {
+    fn directory(&mut self, inside: &str) -> Result<(), BuildFilesError> {
         for name in self.tree.names(inside)? {
             let path = if inside.is_empty() { name } else { format!("{inside}/{name}") };
             self.entry(path)?;
@@ -152,7 +152,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn entry(&mut self, path: String) -> Result<(), FilesError> {
+    fn entry(&mut self, path: String) -> Result<(), BuildFilesError> {
         if let Some(text) = self.tree.texts.get(&path) {
             let size = i64::try_from(text.len()).unwrap_or(i64::MAX);
             return self.tell(Stat { path, mode: 0o644, size, ..Stat::default() });
@@ -193,7 +193,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn file(&mut self, stat: Stat, metadata: &Metadata) -> Result<(), FilesError> {
+    fn file(&mut self, stat: Stat, metadata: &Metadata) -> Result<(), BuildFilesError> {
         if metadata.nlink() > 1 {
             let identity = (metadata.dev(), metadata.ino());
             if let Some(first) = self.linked.get(&identity) {
@@ -205,7 +205,7 @@ impl Walk<'_> {
     }
 
     /// Walks a directory, deferring its own entry until an entry inside it is sent.
-    fn below(&mut self, directory: Stat) -> Result<(), FilesError> {
+    fn below(&mut self, directory: Stat) -> Result<(), BuildFilesError> {
         let (path, above) = (directory.path.clone(), self.pending.len());
         self.pending.push(directory);
         self.directory(&path)?;
@@ -213,7 +213,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn tell(&mut self, stat: Stat) -> Result<(), FilesError> {
+    fn tell(&mut self, stat: Stat) -> Result<(), BuildFilesError> {
         std::mem::take(&mut self.pending).into_iter().chain([stat]).try_for_each(&mut *self.send)
     }
 }

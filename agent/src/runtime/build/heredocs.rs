@@ -38,7 +38,7 @@ struct Heredoc {
 }
 
 /// Parser state while a Dockerfile is rewritten.
-struct Recipe {
+struct Rewriter {
     escape: char,
     shell: Vec<String>,
     stage: Option<String>,
@@ -49,7 +49,7 @@ struct Recipe {
 /// Rewrites the Dockerfile `text` so that it uses no heredocs.
 pub fn without(text: &str) -> Result<PlainRecipe, NeedsHeredoc> {
     let lines: Vec<&str> = text.lines().collect();
-    let mut recipe = Recipe {
+    let mut recipe = Rewriter {
         escape: if directive(&lines, "escape") == Some("`") { '`' } else { '\\' },
         shell: default_shell(),
         stage: None,
@@ -191,9 +191,9 @@ fn bodies(lines: &[&str], at: &mut usize, mut heredocs: Vec<Heredoc>) -> Option<
     Some(heredocs)
 }
 
-// === impl Recipe ===
+// === impl Rewriter ===
 
-impl Recipe {
+impl Rewriter {
     /// Remembers which shell a stage has.
     fn note(&mut self, instruction: &str) {
         let words = words(instruction);

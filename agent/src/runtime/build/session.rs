@@ -2,7 +2,7 @@
 //!
 //! Exposes only what the build spec names. We open the connection, but are the server on it. Called by `solve`.
 
-use super::files::{FileSelection, FilesError, Tree};
+use super::files::{BuildFilesError, FileSelection, Tree};
 use super::ignore::Ignore;
 use bollard_buildkit_proto::fsutil::types::Packet;
 use bollard_buildkit_proto::fsutil::types::packet::PacketType;
@@ -100,7 +100,7 @@ fn send(
     mut asked: mpsc::UnboundedReceiver<u32>,
     sender: &mpsc::Sender<Result<Packet, Status>>,
 ) {
-    let push = |packet: Packet| sender.blocking_send(Ok(packet)).map_err(|_| FilesError::Gone);
+    let push = |packet: Packet| sender.blocking_send(Ok(packet)).map_err(|_| BuildFilesError::Gone);
     let data = |id, data| push(Packet { r#type: PacketType::PacketData.into(), id, data, ..Packet::default() });
     let mut all = || {
         let mut paths = Vec::new();
@@ -115,7 +115,7 @@ fn send(
                 data(id, Vec::new())?;
             }
         }
-        Ok::<(), FilesError>(())
+        Ok::<(), BuildFilesError>(())
     };
     if let Err(error) = all() {
         let data = error.to_string().into_bytes();

@@ -14,7 +14,7 @@ use super::{Assembly, EXTENDS_MAX_BYTES, EXTENDS_MAX_DEPTH, EXTENDS_MAX_NODES, m
 
 /// The documents in which a base service is looked up.
 #[derive(Clone, Copy)]
-struct Scope<'n> {
+struct BaseDocuments<'n> {
     root: &'n Node,
     /// The earlier manifest files, merged.
     before: Option<&'n Node>,
@@ -23,7 +23,7 @@ struct Scope<'n> {
 }
 
 /// The base service that an `extends` refers to.
-struct Target {
+struct BaseService {
     service: String,
     at: Mark,
     file: Option<(String, Mark)>,
@@ -36,7 +36,7 @@ impl Assembly<'_, '_> {
     /// Resolves every `extends` of a document.
     pub(super) fn extend(&mut self, root: &mut Node, before: Option<&Node>) {
         let Some(Value::Map(entries)) = services(root).map(|node| &node.value) else { return };
-        let scope = Scope { root, before, is_raw: false };
+        let scope = BaseDocuments { root, before, is_raw: false };
         let extending = entries.iter().enumerate().filter(|(_, e)| e.value.get("extends").is_some());
         let extended: Vec<(usize, Mark, Node, bool)> = extending
             .map(|(index, e)| {
@@ -58,7 +58,7 @@ impl Assembly<'_, '_> {
     }
 
     /// The service merged over its bases, with `extends` removed, and whether all bases were found.
-    fn extended(&mut self, name: &str, service: &Node, scope: Scope<'_>, way: &mut Way) -> (Node, bool) {
+    fn extended(&mut self, name: &str, service: &Node, scope: BaseDocuments<'_>, way: &mut Way) -> (Node, bool) {
         let mut own = service.clone();
         let Value::Map(entries) = &mut own.value else { return (own, true) };
         let Some(index) = entries.iter().position(|e| e.key == "extends") else { return (own, true) };
@@ -75,7 +75,7 @@ impl Assembly<'_, '_> {
     }
 
     /// Finds the base service and recursively resolves its own `extends`.
-    fn base(&mut self, field: &Field<'_>, scope: Scope<'_>, way: &mut Way) -> Option<(Node, bool)> {
+    fn base(&mut self, field: &Field<'_>, scope: BaseDocuments<'_>, way: &mut Way) -> Option<(Node, bool)> {
         let target = self.target(field)?;
         if way.len() > EXTENDS_MAX_DEPTH {
             let message = format!("more than {EXTENDS_MAX_DEPTH} services extend each other");
@@ -88,7 +88,7 @@ impl Assembly<'_, '_> {
         };
         let scope = match &document {
             None => scope,
-            Some(root) => Scope { root, before: None, is_raw: true },
+            Some(root) => BaseDocuments { root, before: None, is_raw: true },
         };
         let base = self.found(&target, scope)?;
         if let Some(first) = way.iter().position(|(at, _)| *at == base.at) {
@@ -102,7 +102,7 @@ impl Assembly<'_, '_> {
     }
 
     /// Reports an `extends` cycle once, whichever member it was reached from.
-    fn circle(&mut self, target: &Target, way: &[(Mark, String)]) {
+    fn circle(&mut self, target: &BaseService, way: &[(Mark, String)]) {
         if !self.circled.insert(way.iter().map(|(at, _)| *at).min().unwrap_or(target.at)) {
             return;
         }
@@ -111,10 +111,10 @@ impl Assembly<'_, '_> {
         self.cx.problem(target.at, message, "remove one of them");
     }
 
-    fn target(&mut self, field: &Field<'_>) -> Option<Target> {
+    fn target(&mut self, field: &Field<'_>) -> Option<BaseService> {
         if let Value::Scalar(_) = field.node.value {
             let service = self.cx.filled_text(field)?.to_owned();
-            return Some(Target { service, at: field.node.at, file: None });
+            return Some(BaseService { service, at: field.node.at, file: None });
         }
         let mut keys = self.cx.map_or(field, "a service's name or a map")?;
         let (service, file) = (keys.take("service"), keys.take("file"));
@@ -127,11 +127,11 @@ impl Assembly<'_, '_> {
             None => None,
             Some(file) => Some((self.cx.filled_text(file)?.to_owned(), file.node.at)),
         };
-        Some(Target { service: self.cx.filled_text(&service)?.to_owned(), at: service.node.at, file })
+        Some(BaseService { service: self.cx.filled_text(&service)?.to_owned(), at: service.node.at, file })
     }
 
     /// Looks up the base service in this document, then in the earlier files.
-    fn found(&mut self, target: &Target, scope: Scope<'_>) -> Option<Node> {
+    fn found(&mut self, target: &BaseService, scope: BaseDocuments<'_>) -> Option<Node> {
         let places = [Some(scope.root), scope.before].into_iter().flatten();
         let entry = places.filter_map(services).find_map(|node| node.get(&target.service));
         let Some(entry) = entry else {

@@ -34,13 +34,13 @@ pub fn updates(cx: &mut Context<'_>, deploy: &mut Fields<'_>) -> Updates {
     updates
 }
 
-struct Config {
+struct UpdateKeys {
     spec: UpdateSpec,
     order_at: Option<Mark>,
 }
 
 /// `may_roll_back`: whether `failure_action: rollback` is valid, which it is not in `rollback_config`.
-fn config(cx: &mut Context<'_>, field: &Field<'_>, may_roll_back: bool) -> Option<Config> {
+fn config(cx: &mut Context<'_>, field: &Field<'_>, may_roll_back: bool) -> Option<UpdateKeys> {
     let mut keys = cx.map(field)?;
     let mut spec = UpdateSpec::default();
     if let Some(slots) = keys.take("parallelism").and_then(|f| cx.whole(&f, 0, REPLICAS_MAX.into())) {
@@ -61,7 +61,7 @@ fn config(cx: &mut Context<'_>, field: &Field<'_>, may_roll_back: bool) -> Optio
     let order = keys.take("order");
     spec.order = order.as_ref().and_then(|f| self::order(cx, f));
     keys.finish(cx, &[]);
-    Some(Config { spec, order_at: order.map(|f| f.at) })
+    Some(UpdateKeys { spec, order_at: order.map(|f| f.at) })
 }
 
 fn per_mille(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u32> {

@@ -15,18 +15,18 @@ const UNDER_WAY_MS: u64 = 100;
 #[derive(Debug)]
 pub(super) struct Merge<H> {
     follows: bool,
-    feeds: BTreeMap<u64, Feed<H>>,
+    feeds: BTreeMap<u64, MergeInput<H>>,
 }
 
 #[derive(Debug)]
-struct Feed<H> {
-    batches: VecDeque<Batch<H>>,
+struct MergeInput<H> {
+    batches: VecDeque<LineBatch<H>>,
     silent_since_ms: u64,
     is_over: bool,
 }
 
 #[derive(Debug)]
-struct Batch<H> {
+struct LineBatch<H> {
     lines: v1::LogLines,
     arrived_ms: u64,
     /// The number of lines and bytes already emitted.
@@ -52,7 +52,7 @@ impl<H> Merge<H> {
 
     /// Adds a feed for a task.
     pub(super) fn begin(&mut self, task: u64, now_ms: u64) {
-        self.feeds.insert(task, Feed { batches: VecDeque::new(), silent_since_ms: now_ms, is_over: false });
+        self.feeds.insert(task, MergeInput { batches: VecDeque::new(), silent_since_ms: now_ms, is_over: false });
     }
 
     pub(super) fn push(&mut self, lines: v1::LogLines, guard: H, now_ms: u64) {
@@ -60,7 +60,7 @@ impl<H> Merge<H> {
             return;
         }
         if let Some(feed) = self.feeds.get_mut(&lines.task) {
-            feed.batches.push_back(Batch { lines, arrived_ms: now_ms, sent: (0, 0), _guard: guard });
+            feed.batches.push_back(LineBatch { lines, arrived_ms: now_ms, sent: (0, 0), _guard: guard });
         }
     }
 
@@ -76,7 +76,7 @@ impl<H> Merge<H> {
         let (mut first, mut second_at): (Option<(u64, u64)>, u64) = (None, u64::MAX);
         let mut silent_until = None;
         for (task, feed) in &self.feeds {
-            let Some(at) = feed.batches.front().map(Batch::first_at) else {
+            let Some(at) = feed.batches.front().map(LineBatch::first_at) else {
                 silent_until = silent_until.max(Some(feed.silent_since_ms + SILENT_MS));
                 continue;
             };
@@ -111,9 +111,9 @@ impl<H> Merge<H> {
     }
 }
 
-// === impl Batch ===
+// === impl LineBatch ===
 
-impl<H> Batch<H> {
+impl<H> LineBatch<H> {
     fn first_at(&self) -> u64 {
         self.lines.at_unix_ns.get(self.sent.0).copied().unwrap_or_default()
     }

@@ -29,7 +29,7 @@ const AGAIN: Duration = Duration::from_millis(500);
 const ASKED_MAX: u32 = 20;
 
 #[derive(Debug)]
-pub(super) enum Event {
+pub(super) enum ReaderEvent {
     /// Lines, with the permit that bounds how many batches are buffered.
     Lines(v1::LogLines, OwnedSemaphorePermit),
     /// A status or problem report, sent to the client without merging.
@@ -45,7 +45,7 @@ pub(super) struct Reader {
     position: LogPosition,
     board: Switchboard,
     states: watch::Receiver<Arc<State>>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<ReaderEvent>,
     permits: Arc<Semaphore>,
     /// The last problem reported, to avoid repeating it.
     last_problem: String,
@@ -73,7 +73,7 @@ impl Reader {
         query: v1::LogQuery,
         position: LogPosition,
         (board, states): (Switchboard, watch::Receiver<Arc<State>>),
-        events: mpsc::UnboundedSender<Event>,
+        events: mpsc::UnboundedSender<ReaderEvent>,
     ) -> Reader {
         let source = format!("{}.{}", task.service, task.slot);
         let permits = Arc::new(Semaphore::new(MESSAGES_WAITING));
@@ -108,7 +108,7 @@ impl Reader {
                 }
             }
         }
-        let _ = self.events.send(Event::Over(self.id.0));
+        let _ = self.events.send(ReaderEvent::Over(self.id.0));
     }
 
     /// Returns the task once it has a container on a reachable node. Reports any obstacle to the client.
@@ -164,7 +164,7 @@ impl Reader {
         problem.clone_into(&mut self.last_problem);
         let (source, problem) = (self.source.clone(), problem.to_owned());
         let note = v1::LogLines { source, task: self.id.0, problem, failure: is_failure, ..v1::LogLines::default() };
-        let _ = self.events.send(Event::Note(note));
+        let _ = self.events.send(ReaderEvent::Note(note));
     }
 
     /// Opens the log once and reads from after the last line received.
@@ -195,7 +195,7 @@ impl Reader {
                 Some(Pushed::Opened { at_unix_ms }) => {
                     let opened = v1::LogLines { opened_at_unix_ms: at_unix_ms, ..self.named() };
                     self.opened = (at_unix_ms, Instant::now());
-                    let _ = self.events.send(Event::Note(opened));
+                    let _ = self.events.send(ReaderEvent::Note(opened));
                 }
                 Some(Pushed::Chunk(chunk)) => {
                     for mut lines in chunk.into_lines() {
@@ -210,7 +210,7 @@ impl Reader {
                         lines.lines().for_each(|line| self.position.read(line));
                         let Ok(permit) = self.permits.clone().acquire_owned().await else { return Ended::Unread };
                         let lines = v1::LogLines { source: self.source.clone(), task: self.id.0, ..lines };
-                        if self.events.send(Event::Lines(lines, permit)).is_err() {
+                        if self.events.send(ReaderEvent::Lines(lines, permit)).is_err() {
                             return Ended::Unread;
                         }
                     }

@@ -22,8 +22,8 @@ fn small() -> Limits {
     }
 }
 
-fn origin(last: u8) -> Origin {
-    Origin::from(IpAddr::from([10, 0, 0, last]))
+fn origin(last: u8) -> SourceAddress {
+    SourceAddress::from(IpAddr::from([10, 0, 0, last]))
 }
 
 fn at(ms: u64) -> Duration {
@@ -125,7 +125,7 @@ fn time_is_over_for_the_slow_and_the_silent_but_never_for_the_known() {
 
 #[test]
 fn a_network_is_one_origin() {
-    let ip = |text: &str| Origin::from(text.parse::<IpAddr>().expect("an address"));
+    let ip = |text: &str| SourceAddress::from(text.parse::<IpAddr>().expect("an address"));
     assert_eq!(ip("2001:db8:1:2::1"), ip("2001:db8:1:2:ffff::9"));
     assert_ne!(ip("2001:db8:1:2::1"), ip("2001:db8:1:3::1"));
     assert_eq!(ip("::ffff:10.0.0.1"), ip("10.0.0.1"));
@@ -169,7 +169,7 @@ impl Drop for End {
 struct Belief {
     ticket: Ticket,
     from: u8,
-    phase: Phase,
+    phase: ConnectionPhase,
 }
 
 /// The books, kept by the simplest means.
@@ -183,7 +183,7 @@ struct World {
 }
 
 impl World {
-    fn pick(&self, which: usize, wanted: impl Fn(&Phase) -> bool) -> Option<usize> {
+    fn pick(&self, which: usize, wanted: impl Fn(&ConnectionPhase) -> bool) -> Option<usize> {
         let fitting: Vec<usize> = (0..self.open.len()).filter(|i| wanted(&self.open[*i].phase)).collect();
         (!fitting.is_empty()).then(|| fitting[which % fitting.len()])
     }
@@ -198,7 +198,7 @@ impl World {
         for ticket in ended {
             let index = self.open.iter().position(|b| b.ticket == ticket).expect("it was open");
             let gone = self.open.swap_remove(index);
-            assert!(gone.phase != Phase::Known, "a known peer was closed");
+            assert!(gone.phase != ConnectionPhase::Known, "a known peer was closed");
         }
     }
 
@@ -206,7 +206,7 @@ impl World {
         match *event {
             Event::Arrive { from } => {
                 self.next += 1;
-                let own = self.count(|b| b.from == from && matches!(b.phase, Phase::Handshake { .. }));
+                let own = self.count(|b| b.from == from && matches!(b.phase, ConnectionPhase::Handshake { .. }));
                 let all = self.count(|b| b.from == from);
                 let end = End(Ticket(self.next), self.ended.clone());
                 match self.guard.arrive(origin(from), end, self.now) {
@@ -214,7 +214,7 @@ impl World {
                         assert_eq!(ticket, Ticket(self.next));
                         drop(evicted);
                         let until = self.now + small().handshake_deadline;
-                        self.open.push(Belief { ticket, from, phase: Phase::Handshake { until } });
+                        self.open.push(Belief { ticket, from, phase: ConnectionPhase::Handshake { until } });
                     }
                     Err(limit) => {
                         assert_eq!(
@@ -229,14 +229,17 @@ impl World {
                 }
             }
             Event::Greet { which, is_known } => {
-                let Some(index) = self.pick(which, |p| matches!(p, Phase::Handshake { .. })) else { return };
+                let Some(index) = self.pick(which, |p| matches!(p, ConnectionPhase::Handshake { .. })) else { return };
                 let Belief { ticket, .. } = self.open[index];
-                let known = self.count(|b| b.phase == Phase::Known);
+                let known = self.count(|b| b.phase == ConnectionPhase::Known);
                 match self.guard.greet(ticket, is_known, self.now) {
                     Admitted::Stays(evicted) => {
                         assert!(!(is_known && evicted.is_some()), "a known peer needs nobody's place");
-                        self.open[index].phase =
-                            if is_known { Phase::Known } else { Phase::Stranger { heard: self.now } };
+                        self.open[index].phase = if is_known {
+                            ConnectionPhase::Known
+                        } else {
+                            ConnectionPhase::Stranger { heard: self.now }
+                        };
                         drop(evicted);
                     }
                     Admitted::Refused(limit) => {
@@ -246,8 +249,8 @@ impl World {
                 }
             }
             Event::Heard { which } => {
-                let Some(index) = self.pick(which, |p| matches!(p, Phase::Stranger { .. })) else { return };
-                self.open[index].phase = Phase::Stranger { heard: self.now };
+                let Some(index) = self.pick(which, |p| matches!(p, ConnectionPhase::Stranger { .. })) else { return };
+                self.open[index].phase = ConnectionPhase::Stranger { heard: self.now };
                 self.guard.heard(self.open[index].ticket, self.now);
             }
             Event::Leave { which } => {
@@ -266,11 +269,11 @@ impl World {
                 self.collect();
                 for belief in &self.open {
                     match belief.phase {
-                        Phase::Handshake { until } => assert!(until > self.now, "too slow and still there"),
-                        Phase::Stranger { heard } => {
+                        ConnectionPhase::Handshake { until } => assert!(until > self.now, "too slow and still there"),
+                        ConnectionPhase::Stranger { heard } => {
                             assert!(heard + small().stranger_idle > self.now, "silent and still there")
                         }
-                        Phase::Known => {}
+                        ConnectionPhase::Known => {}
                     }
                 }
             }
@@ -281,9 +284,9 @@ impl World {
     fn check(&self) {
         let limits = small();
         let is = |belief: &Belief, kind: u8| match belief.phase {
-            Phase::Handshake { .. } => kind == 0,
-            Phase::Stranger { .. } => kind == 1,
-            Phase::Known => kind == 2,
+            ConnectionPhase::Handshake { .. } => kind == 0,
+            ConnectionPhase::Stranger { .. } => kind == 1,
+            ConnectionPhase::Known => kind == 2,
         };
         let open = Open {
             handshakes: self.count(|b| is(b, 0)),
@@ -301,9 +304,9 @@ impl World {
         let origins: Set<u8> = self.open.iter().map(|b| b.from).collect();
         assert_eq!(self.guard.origins.len(), origins.len(), "only origins of open connections are remembered");
         let first = self.open.iter().filter_map(|b| match b.phase {
-            Phase::Handshake { until } => Some(until),
-            Phase::Stranger { heard } => Some(heard + limits.stranger_idle),
-            Phase::Known => None,
+            ConnectionPhase::Handshake { until } => Some(until),
+            ConnectionPhase::Stranger { heard } => Some(heard + limits.stranger_idle),
+            ConnectionPhase::Known => None,
         });
         assert_eq!(self.guard.next_deadline(), first.min(), "woken in time");
     }

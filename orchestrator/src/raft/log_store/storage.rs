@@ -8,7 +8,7 @@ use std::time::Instant;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogReader};
 
-use super::{LogStore, PURGED, Tables, VOTE};
+use super::{LogStore, PURGED, VOTE, WriteTables};
 use crate::raft::fault::held;
 use crate::raft::record::{self, Position, VoteRecord};
 use crate::raft::sync_marker::SyncMarker;
@@ -21,7 +21,7 @@ impl LogStore {
     /// Runs a write transaction on a blocking thread and syncs it. Any error stops the store for good.
     pub(super) async fn durably(
         &self,
-        write: impl FnOnce(&mut Tables<'_>) -> io::Result<()> + Send + 'static,
+        write: impl FnOnce(&mut WriteTables<'_>) -> io::Result<()> + Send + 'static,
     ) -> Result<(), AnyError> {
         self.durably_then(write, |_| Ok(())).await
     }
@@ -29,7 +29,7 @@ impl LogStore {
     /// Like `durably`, then updates the sync marker with `mark`.
     async fn durably_then(
         &self,
-        write: impl FnOnce(&mut Tables<'_>) -> io::Result<()> + Send + 'static,
+        write: impl FnOnce(&mut WriteTables<'_>) -> io::Result<()> + Send + 'static,
         mark: impl FnOnce(&SyncMarker) -> io::Result<()> + Send + 'static,
     ) -> Result<(), AnyError> {
         self.fault.check()?;
