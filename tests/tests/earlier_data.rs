@@ -59,6 +59,7 @@ async fn a_server_opens_what_earlier_ones_wrote() {
             snapshot.services.iter().filter_map(|s| s.key.as_ref()).map(|k| k.service.clone()).collect();
         assert_eq!(services, ["cart", "front", "payment", "product", "user"], "{}", archive.display());
         assert_eq!(snapshot.tasks.len(), 6, "{}", archive.display());
+        assert!(snapshot.tasks.iter().all(|t| t.is_wanted() && !t.outdated), "none is replaced: {:?}", snapshot.tasks);
         server.shutdown().await;
     }
 }
