@@ -1,7 +1,7 @@
-//! What the Docker Engine says, in our words.
+//! The agent's cache of Docker's container states.
 //!
-//! Never guesses: it is complete only after a whole list, and a container is gone only when a whole list lacks it or
-//! the engine said so of that very container. Filled by the worker, read by `diff`.
+//! Complete only after a full list. A container is dropped only if a full list lacks it or Docker reports it as not
+//! found. Filled by the worker, read by `diff`.
 
 use proto::id::{ServiceKey, Slot, TaskId};
 use proto::revision::Wall;
@@ -14,43 +14,35 @@ pub struct Observed {
     containers: BTreeMap<String, Container>,
 }
 
-/// Docker's volumes by the path inside at which a container has them; the value is the name in Docker.
+/// Maps a path in the container to a Docker volume name.
 pub type VolumesByPath = BTreeMap<String, String>;
 
-/// One container of ours.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Container {
-    /// Docker's id.
     pub id: String,
     pub name: String,
-    /// The task its label names.
+    /// Read from the container's labels, like the next four fields.
     pub task: TaskId,
-    /// Its service by its labels.
     pub service: ServiceKey,
-    /// Its slot by its label.
     pub slot: Slot,
-    /// Its generation by its label.
     pub generation: u64,
     /// Hash of the spec it was made from.
     pub spec_hash: String,
-    /// With a name or without.
+    /// Both named and anonymous volumes.
     pub volumes: VolumesByPath,
     pub state: ContainerState,
 }
 
-/// Where a container is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ContainerState {
     /// Made, never started.
     Created,
-    /// Its process runs.
     Running {
-        /// Since when, by the engine's clock: tells one run of a container from the next.
+        /// Docker's start time, which distinguishes one run of a container from the next.
         started_at: Wall,
         /// On the host.
         pid: i64,
     },
-    /// Its process ended.
     Exited(Exit),
     /// Paused, restarting, or a word we do not know: wait and look again. The text is for diagnosis only.
     Transitional(String),
@@ -61,16 +53,14 @@ pub enum ContainerState {
 /// How a process ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Exit {
-    /// When it had started.
     pub started_at: Option<Wall>,
     pub finished_at: Option<Wall>,
-    /// Its exit code; `None` when nobody can say.
+    /// `None` if unknown.
     pub code: Option<i32>,
-    /// Killed by the kernel for memory.
     pub oom_killed: bool,
-    /// What the engine says of it.
+    /// Docker's error message, if any.
     pub error: String,
-    /// With code 0: nobody had asked it to end. False where nobody knows.
+    /// Exited with 0 without being asked to stop. False if unknown.
     pub by_itself: bool,
 }
 
@@ -83,7 +73,7 @@ impl ContainerState {
         }
     }
 
-    /// When its present or last process began; `None` if there was none, or nobody can say.
+    /// The start time of the current or last run, if known.
     pub fn started_at(&self) -> Option<Wall> {
         match self {
             ContainerState::Running { started_at, .. } => Some(*started_at),
@@ -92,24 +82,22 @@ impl ContainerState {
         }
     }
 
-    /// It must be stopped before it can be removed.
+    /// Whether the container must be stopped before it can be removed.
     pub fn needs_stop(&self) -> bool {
         matches!(self, ContainerState::Running { .. } | ContainerState::Transitional(_))
     }
 }
 
 impl Observed {
-    /// Has everything been seen since the engine was last known to answer?
+    /// Whether a full list has arrived since Docker was last unreachable.
     pub fn is_complete(&self) -> bool {
         self.complete
     }
 
-    /// All containers, by Docker id.
     pub fn containers(&self) -> impl Iterator<Item = &Container> {
         self.containers.values()
     }
 
-    /// Containers of one task.
     pub fn of_task(&self, task: TaskId) -> impl Iterator<Item = &Container> {
         self.containers.values().filter(move |c| c.task == task)
     }
@@ -118,7 +106,7 @@ impl Observed {
         self.containers.get(id)
     }
 
-    /// A whole list came. What it says of tasks in `newer` is older than what is known of them and is left out.
+    /// Applies a full container list, except for the tasks in `newer`, whose cached state is more recent.
     pub fn replace_all(&mut self, list: Vec<Container>, newer: &BTreeSet<TaskId>) {
         self.containers.retain(|_, c| newer.contains(&c.task));
         for container in list {
@@ -129,17 +117,17 @@ impl Observed {
         self.complete = true;
     }
 
-    /// One container was looked at.
+    /// Stores the result of an inspect.
     pub fn put(&mut self, container: Container) {
         self.containers.insert(container.id.clone(), container);
     }
 
-    /// The engine said that this very container does not exist.
+    /// Drops a container that Docker reported as not found.
     pub fn gone(&mut self, id: &str) {
         self.containers.remove(id);
     }
 
-    /// The engine does not answer: nothing is done until the next whole list.
+    /// Marks the cache as stale when Docker is unreachable. `diff` does nothing until the next full list.
     pub fn doubt(&mut self) {
         self.complete = false;
     }

@@ -1,4 +1,4 @@
-//! What must hold whatever happens in whatever order.
+//! Property tests: the engine's invariants under random sequences of events.
 
 use proptest::prelude::*;
 use proto::assignment::{Assignment, Desired, Verdict};
@@ -44,10 +44,10 @@ fn happening() -> impl Strategy<Value = Happening> {
     ]
 }
 
-/// What this node was asked, as far as promises of time hang on it.
+/// The test's own record of stop requests, for checking drain times.
 #[derive(Debug, Default)]
 struct Asked {
-    /// Ready tasks that were asked to stop: from when on the signal may be sent.
+    /// For each ready task that was asked to stop: the earliest time for the stop signal.
     drained_at: BTreeMap<TaskId, Time>,
 }
 
@@ -116,7 +116,7 @@ fn happen(world: &mut World, asked: &mut Asked, what: &Happening) {
     }
 }
 
-/// Time goes by. Before the deadline, nothing is to be done.
+/// Advances time, and asserts that `diff` returns nothing before `next_deadline`.
 fn wait(world: &mut World, ms: u64) {
     let due = next_deadline(&world.set, &world.observed, &world.memory, world.now);
     world.now = world.now.after_ms(ms);
@@ -136,7 +136,7 @@ fn takes(action: &Action) -> bool {
     matches!(action, Action::Task { step: Step::Fetch | Step::Prepare { .. } | Step::Start { .. }, .. })
 }
 
-/// What is only prepared is neither made nor started, and a ready endpoint drains before the signal.
+/// Asserts that a prefetching task only fetches, and that a ready task drains before its stop signal.
 fn keeps_time(world: &World, asked: &Asked, action: &Action) {
     let Action::Task { task, step } = action else { return };
     let desired = world.set.tasks[task].desired;
@@ -146,7 +146,7 @@ fn keeps_time(world: &World, asked: &Asked, action: &Action) {
     }
 }
 
-/// One turn, and what must hold of it.
+/// Runs one worker iteration and checks the invariants.
 fn turn(world: &mut World, asked: &Asked, said: &mut BTreeMap<TaskId, TaskStatus>) {
     let before = world.observed.is_complete();
     let first = {
@@ -171,7 +171,7 @@ fn turn(world: &mut World, asked: &Asked, said: &mut BTreeMap<TaskId, TaskStatus
         assert!(touched.is_none_or(|id| id != "stranger"), "a stranger is left alone");
         if let Action::Report { task, status } = action {
             if let Some(earlier) = said.get(task).filter(|e| **e != *status) {
-                // A stop is confirmed again and again.
+                // A `Stopped` status may be reported repeatedly.
                 let confirmed = earlier.phase == Phase::Stopped && status.phase == Phase::Stopped;
                 assert!(confirmed || status.supersedes(earlier), "{task} said {earlier:?} and then {status:?}");
             }
@@ -185,7 +185,7 @@ fn turn(world: &mut World, asked: &Asked, said: &mut BTreeMap<TaskId, TaskStatus
     }
 }
 
-/// From now on all goes well: every task gets where it should be.
+/// Lets every step succeed, and asserts that all tasks converge to their desired state.
 fn settle_down(world: &mut World, asked: &Asked, said: &mut BTreeMap<TaskId, TaskStatus>) {
     for _ in 0..40 {
         world.now = world.now.after_ms(61_000);

@@ -1,6 +1,6 @@
-//! One task's next step.
+//! Decides one task's next step.
 //!
-//! Never looks at other tasks: what they hold up is told by `blocked`. Called by `diff`.
+//! Other tasks matter only through the `blocked` argument. Called by `diff`.
 
 use proto::assignment::{Assignment, Desired};
 use proto::revision::Time;
@@ -11,33 +11,31 @@ use super::health::{self, Effective};
 use super::memory::TaskMemory;
 use super::observed::{Container, ContainerState, Observed, VolumesByPath};
 
-/// What a task's container is made with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateOptions {
     /// Names to try, in order.
     pub names: Vec<String>,
-    /// Volumes without a name that are handed over to it.
+    /// The slot's existing anonymous volumes, to be reused.
     pub volumes: VolumesByPath,
 }
 
-/// What follows for one task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NextStep {
     Do(Step),
-    /// Nothing before then.
+    /// Nothing to do until this time.
     Wait(Time),
-    /// Nothing until something happens.
+    /// Nothing to do until the next event.
     Rest,
 }
 
-/// Was the container made from what is assigned now?
+/// Whether the container was created from the current assignment.
 pub fn matches(assignment: &Assignment, container: &Container) -> bool {
     container.task == assignment.task
         && container.spec_hash == assignment.spec_hash
         && container.generation == assignment.generation
 }
 
-/// The task's container, if it has one made from what is assigned now: a running one first.
+/// The container that matches the current assignment, preferring a running one.
 pub fn current<'a>(assignment: &Assignment, observed: &'a Observed) -> Option<&'a Container> {
     observed.of_task(assignment.task).filter(|c| matches(assignment, c)).max_by_key(|c| (rank(&c.state), &c.id))
 }
@@ -52,7 +50,7 @@ fn rank(state: &ContainerState) -> u8 {
     }
 }
 
-/// The task's next step. `blocked`: an earlier container of its slot must go first. `making`: for its container.
+/// The task's next step. `blocked`: an old container in its slot must go first. `making`: called if one is created.
 pub fn next(
     assignment: &Assignment,
     observed: &Observed,
@@ -74,7 +72,7 @@ pub fn next(
     }
 }
 
-/// Its turn has not come: it is made ready to be made. A container of it, which nobody should have made, is left alone.
+/// The next step of a task that may not start yet: prefetch its image and files. Ignores any container it has.
 fn next_ahead(memory: &TaskMemory, now: Time) -> NextStep {
     match memory.retry_at.filter(|at| now < *at) {
         _ if memory.status.phase == Phase::Prepared => NextStep::Rest,
@@ -102,7 +100,7 @@ fn next_running(
     }
 }
 
-/// What runs is drained first; what does not is removed at once.
+/// The next step of a task that must stop: running containers drain first, others are removed at once.
 fn next_stopping(assignment: &Assignment, observed: &Observed, memory: &TaskMemory, now: Time) -> NextStep {
     let drained_at = memory.drained_at(assignment).filter(|at| now < *at);
     let drains = |c: &Container| drained_at.is_some() && c.state.needs_stop();
@@ -163,7 +161,7 @@ fn next_with_container(
     }
 }
 
-/// The step that brings a container nearer to its end.
+/// Stop the container if it runs, otherwise remove it.
 pub fn dismiss(container: &Container, grace_ms: u64) -> Step {
     if container.state.needs_stop() {
         Step::Stop { container: container.id.clone(), grace_ms }

@@ -23,13 +23,13 @@ pub struct World {
     pub observed: Observed,
     pub memory: Memory,
     pub now: Time,
-    /// What is really there.
+    /// The simulated Docker's actual containers, as opposed to `observed`.
     pub engine: BTreeMap<String, Container>,
     pub busy: BTreeMap<TaskId, Step>,
     pub dismissing: BTreeMap<String, Step>,
     /// How often a process of each task was started.
     pub starts: BTreeMap<TaskId, u32>,
-    /// Volumes that containers of an image get, path inside to name, unless others are handed over to them.
+    /// The default anonymous volumes of each image: container path to volume name.
     pub volumes: BTreeMap<String, BTreeMap<String, String>>,
     made: u32,
 }
@@ -117,7 +117,7 @@ impl World {
         self.set.tasks.insert(assignment.task, assignment);
     }
 
-    /// One turn of the worker: learn, decide, begin.
+    /// One worker iteration: fold, diff, and begin the actions.
     pub fn turn(&mut self) -> Vec<Action> {
         self.memory.fold(&self.set, &self.observed, self.now, self.wall());
         let mut all = Vec::new();
@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    /// The whole list comes.
+    /// Simulates a full container list.
     pub fn list(&mut self) {
         let busy: BTreeSet<TaskId> = self.busy.keys().copied().collect();
         self.observed.replace_all(self.engine.values().cloned().collect(), &busy);
@@ -155,7 +155,7 @@ impl World {
         seen.into_iter().for_each(|task| self.memory.looked_at(task));
     }
 
-    /// A container is there that the test puts there.
+    /// Adds a container directly to the simulated Docker.
     pub fn plant(&mut self, id: &str, made_for: &Assignment, state: ContainerState) {
         let expected = proto::label::container_name(&made_for.service, made_for.slot);
         let is_taken = self.engine.values().any(|c| c.id != id && c.name == expected);
@@ -173,7 +173,7 @@ impl World {
         self.engine.insert(id.into(), container);
     }
 
-    /// What a task is doing ends well: the engine did it.
+    /// Completes the task's step in flight successfully.
     pub fn succeed(&mut self, task: TaskId) {
         let Some(step) = self.busy.remove(&task) else { return };
         let outcome = match &step {
@@ -209,7 +209,7 @@ impl World {
         self.memory.settle_stranger(container, true, self.now);
     }
 
-    /// What a task was doing was given up.
+    /// Completes the task's step in flight as cancelled.
     pub fn give_up(&mut self, task: TaskId) {
         if self.busy.remove(&task).is_some() {
             self.memory.settle(task, Outcome::Cancelled, self.now, self.wall());
@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    /// A command after its start ended badly.
+    /// Completes the task's step in flight with a failed `post_start` hook.
     pub fn fail_hook(&mut self, task: TaskId) {
         if self.busy.remove(&task).is_some() {
             self.look(task);
@@ -246,7 +246,7 @@ impl World {
         }
     }
 
-    /// No two processes begin in one moment, although this world's clock may stand still between them.
+    /// Starts a container. Each run gets a distinct start time, even if the test clock has not advanced.
     pub fn start(&mut self, id: &str) {
         let Some(task) = self.engine.get(id).map(|c| c.task) else { return };
         let count = self.starts.entry(task).or_default();
@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    /// A running container's process ends; nobody has looked yet.
+    /// Makes a running container exit, without updating `observed`.
     pub fn end(&mut self, id: &str, code: i32) {
         if let Some(ContainerState::Running { started_at, .. }) = self.engine.get(id).map(|c| c.state.clone()) {
             let finished_at = Some(self.wall());
@@ -272,7 +272,7 @@ impl World {
         }
     }
 
-    /// A running container's process ends with 0, as it was asked to.
+    /// Makes a running container exit with 0 in response to a stop signal.
     pub fn end_as_asked(&mut self, id: &str) {
         self.end(id, 0);
         if let Some(ContainerState::Exited(exit)) = self.engine.get_mut(id).map(|c| &mut c.state) {
@@ -280,7 +280,7 @@ impl World {
         }
     }
 
-    /// Somebody looks at a task's containers.
+    /// Simulates inspecting the task's containers.
     pub fn look(&mut self, task: TaskId) {
         let old: Vec<String> = self.observed.of_task(task).map(|c| c.id.clone()).collect();
         old.iter().for_each(|id| self.observed.gone(id));
@@ -294,7 +294,7 @@ impl World {
         self.memory.sample(&self.set, task, incarnation, &sample, self.now);
     }
 
-    /// The agent is started again with what the ledger kept.
+    /// Simulates an agent restart from the persisted state.
     pub fn restart_agent(&mut self) {
         let kept = serde_json::to_vec(&self.memory).unwrap();
         let memory: Memory = serde_json::from_slice(&kept).unwrap();

@@ -35,7 +35,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Where the engine listens unless told otherwise.
 pub const DEFAULT_ENDPOINT: &str = "unix:///var/run/docker.sock";
 /// bollard's own timeout, set so high that our deadlines always fire first.
 const CLIENT_TIMEOUT_SECONDS: u64 = 7 * 24 * 3600;
@@ -87,7 +86,7 @@ pub struct DockerRuntime {
 struct Shared {
     endpoint: String,
     deadlines: Deadlines,
-    /// What the operator of this node allows.
+    /// Privileges that containers on this node may request (`--allow`).
     allowed: BTreeSet<Permission>,
     /// The client, after API version negotiation. Cleared on disconnect, since Docker may come back upgraded.
     client: Mutex<Option<Docker>>,
