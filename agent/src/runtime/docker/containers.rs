@@ -68,7 +68,7 @@ impl DockerRuntime {
             return Ok(made);
         }
         let bounds = translate::LOG_FILES.map(|(option, value)| format!("{option}={value}")).join(", ");
-        tracing::info!(bounds, "the engine keeps output without end: bounded unless a manifest has `logging`");
+        tracing::info!(bounds, "Docker does not limit log size; rotating the logs of services without `logging`");
         self.remove_container(&made.id).await?;
         self.make(request, translate::create_body(request, &Facts { logs_without_end: true, ..facts })?).await
     }
@@ -239,7 +239,7 @@ impl DockerRuntime {
                     let cause = format!("container `{}`: {error}", listed.id);
                     return Err(RuntimeError::Nonsense { call: LIST, cause });
                 }
-                Err(error) => tracing::warn!(container = listed.id, %error, "a stranger wears our labels; left alone"),
+                Err(error) => tracing::warn!(container = listed.id, %error, "ignoring a container with invalid labels"),
             }
         }
         let looks = ours.into_iter().map(|container| self.clone().completed(container));
