@@ -1,8 +1,7 @@
-//! What a command would do, foreseen on a copy: apply, reconcile, and again as if all that is begun succeeded.
+//! Dry run: applies a command to a copy of State, then reconciles repeatedly with simulated agents.
 //!
-//! The first step is exactly what the leader does next; the later ones follow from the same functions on the assumption
-//! that each image is pulled, each process starts and each check succeeds. Never proposes, never judges who is alive.
-//! Pure. Called by `api`.
+//! The first step is exactly what the leader would do next. Later steps assume that every pull, start and health check
+//! succeeds, and that no node goes up or down. Pure. Called by `api`.
 
 use proto::assignment::Desired;
 use proto::id::{NodeId, ProjectName, ServiceKey, TaskId};
@@ -22,38 +21,37 @@ use super::reconcile::{next_deadline, reconcile};
 use super::state::State;
 use super::state::apply::apply;
 
-/// Plans foreseen at most, and waits for a moment in a row in which nothing happens.
+/// Limits on simulated plans, and on consecutive clock advances that change nothing.
 const PLANS_MAX: usize = 400;
 const IDLE_WAITS_MAX: u32 = 40;
-/// Tasks looked at, over all rounds: bounds the time a large cluster's server spends on one question.
+/// Limit on tasks examined across all rounds; bounds the CPU time of one dry run in a large cluster.
 const TASKS_LOOKED_AT_MAX: usize = 4_000_000;
 
-/// What follows from a command.
+/// The predicted effects of a command.
 #[derive(Debug, Clone)]
 pub struct Preview {
-    /// What the command is answered with.
     pub outcome: Outcome,
-    /// State right after it.
+    /// State right after the command.
     pub applied: State,
-    /// The plans that follow, in order; the first is made at once, and empty when nothing happens then.
+    /// The resulting plans in order. The first is the immediate one and may be empty.
     pub steps: Vec<Step>,
-    /// Slots that no node can hold once all that can be done is done.
+    /// Slots that are still unschedulable at the end.
     pub unplaced: Vec<Unplaced>,
     /// State after the last step.
     pub end: State,
-    /// More follows than was foreseen.
+    /// The simulation hit a limit before it finished.
     pub is_cut: bool,
 }
 
 /// One plan, and the state it was made from.
 #[derive(Debug, Clone)]
 pub struct Step {
-    /// The state it was made from: what its changes name is found there.
+    /// The State before the plan, for looking up the objects that it names.
     pub from: State,
     pub plan: Plan,
 }
 
-/// Foresees a command of one project, or says why it would be refused. `before`: commands that come first, such as uploads.
+/// Simulates a command on one project. `before` are commands to apply first, such as blob uploads.
 pub fn preview(
     state: &State,
     before: Vec<Command>,
@@ -80,7 +78,7 @@ pub fn preview(
 /// A copy of State and its clock.
 struct StateCopy<'a> {
     copy: State,
-    /// Tasks from this number on are made by what is foreseen.
+    /// Tasks with this id or higher were created by the simulation.
     born_from: TaskId,
     now: Time,
     wall: Wall,
@@ -95,7 +93,7 @@ impl StateCopy<'_> {
         apply(&mut self.copy, &stamped)
     }
 
-    /// Who is up was decided in the log: nobody's lease ends here.
+    /// Leases that keep every node up or down as it is in State.
     fn leases(&self) -> Leases {
         let mut leases = Leases::new_term(&self.copy, self.now);
         for node in self.copy.nodes() {
@@ -104,7 +102,7 @@ impl StateCopy<'_> {
         leases
     }
 
-    /// Plan after plan until nothing follows; false when there is more than is foreseen.
+    /// Reconciles until nothing changes. Returns false if a limit was reached first.
     fn look_ahead(&mut self, steps: &mut Vec<Step>, unplaced: &mut Vec<Unplaced>) -> bool {
         let mut looked_at = 0;
         let mut idle = 0;
@@ -113,7 +111,7 @@ impl StateCopy<'_> {
             let leases = self.leases();
             let plan = reconcile(&self.copy, &leases, self.now);
             *unplaced = plan.unplaced.clone();
-            // The first plan is told whole, also when it is empty: what follows later is not what happens at once.
+            // Always keep the first plan, even if empty, so that later steps do not look immediate.
             let is_followed = steps.is_empty() || plan.changes.iter().any(|c| self.is_ours(&c.change));
             if is_followed {
                 steps.push(Step { from: self.copy.clone(), plan: plan.clone() });
@@ -151,7 +149,7 @@ impl StateCopy<'_> {
         project_of(&self.copy, change).is_some_and(|p| p == *self.project)
     }
 
-    /// Does anything of the project wait for time to pass?
+    /// Whether any service of the project is still changing, so that advancing the clock may help.
     fn is_under_way(&self) -> bool {
         let word = |s: &Service| super::explain::service(&self.copy, s).state;
         self.copy.services_of(self.project).any(|s| {
@@ -162,7 +160,7 @@ impl StateCopy<'_> {
         })
     }
 
-    /// Every agent reports that what it was asked for is so; false when none had anything to say.
+    /// Simulates agents reporting success for their tasks. Returns false if no status changed.
     fn agents_obey(&mut self) -> bool {
         let mut reports: BTreeMap<NodeId, Vec<(TaskId, TaskStatus)>> = BTreeMap::new();
         for service in self.copy.services_of(self.project) {
@@ -181,7 +179,7 @@ impl StateCopy<'_> {
         changed
     }
 
-    /// The next good news of a task; `None` when there is none.
+    /// The task's next status if all goes well; `None` if it would not change.
     fn obeyed(&self, service: &Service, task: &Task) -> Option<TaskStatus> {
         let known = &task.status;
         let next = |phase| TaskStatus {
@@ -206,7 +204,7 @@ impl StateCopy<'_> {
             (Phase::Pending | Phase::Preparing | Phase::Prepared | Phase::Starting, _)
                 | (Phase::Running, Health::Starting)
         );
-        // What ran before and fails goes on failing: only a change of its spec is taken to mend it.
+        // Only starting tasks become healthy. A failing task is assumed to keep failing until its spec changes.
         if is_on_its_way {
             let health = if task.health == HealthSpec::Disabled { Health::None } else { Health::Healthy };
             return Some(TaskStatus { health, started_at: Some(self.wall), ..next(Phase::Running) });
@@ -215,7 +213,7 @@ impl StateCopy<'_> {
         ends.then(|| TaskStatus { exit_code: Some(0), finished_at: Some(self.wall), ..next(Phase::Exited) })
     }
 
-    /// A service whose end others wait for ends.
+    /// Whether to simulate a successful exit: another service waits for this one to complete.
     fn is_to_complete(&self, service: &Service) -> bool {
         let waits = |s: &Service| {
             s.spec.depends_on.get(&service.key.service).is_some_and(|d| d.condition == DependencyCondition::Completed)
@@ -247,7 +245,7 @@ pub fn project_of(state: &State, change: &Change) -> Option<ProjectName> {
     }
 }
 
-/// A change for people: nodes by their host names, tasks by their slots.
+/// Describes a change for users, with hostnames and slot names.
 pub fn in_words(state: &State, change: &Change) -> String {
     let host = |node: NodeId| state.node(node).map_or_else(|| node.to_string(), |n| n.info.hostname.clone());
     match change {

@@ -189,7 +189,7 @@ impl RaftHandle {
         self.put(Proposed { request, by: None, command }).await
     }
 
-    /// The same for somebody: what it asks for and what becomes of it is in the audit with the change, as one entry.
+    /// Like `propose`, but the same log entry also records the caller and the outcome in the audit log.
     pub async fn propose_by(
         &self,
         asker: Asker,

@@ -1,6 +1,6 @@
-//! The answer of `ctl why`: three lines, and more to read below them.
+//! The answer of `ctl why` for a service or one of its slots.
 //!
-//! Pure. A status tells of its own start only: what happened to the one before comes from the ring of events. Called by `api`.
+//! Pure. A task's status covers only its current run, so earlier exits come from the event log. Called by `api`.
 
 use proto::cause::Cause;
 use proto::id::{ServiceKey, Slot};
@@ -21,7 +21,7 @@ use crate::reconcile::SlotSet;
 use crate::state::State;
 use crate::words::ago;
 
-/// The answer of `ctl why` for a service, or one slot of it. `wall`: for spans in words.
+/// Explains a service or one slot. `wall` is the current time, for computing ages.
 pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> Option<Explanation> {
     let service = state.service(key)?;
     let explained =
@@ -36,7 +36,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     })
 }
 
-/// A node of these tasks whose engine cannot be used, by name, and why not: nobody knows what has become of them.
+/// The hostname and error of a node of these tasks whose Docker is unusable, which makes their statuses stale.
 fn silent_engine<'a>(state: &'a State, service: &Service, slot: Option<Slot>) -> Option<(&'a str, &'a str)> {
     let tasks = state.tasks_of(&service.key).filter(|t| slot.is_none_or(|slot| t.slot == slot));
     let mut nodes = tasks.filter_map(|t| state.node(t.node)).filter(|n| n.is_up());
@@ -63,7 +63,7 @@ fn of_what_is_known(state: &State, service: &Service, slot: Option<Slot>, wall: 
     }
 }
 
-/// It goes, whatever else is to be said of it.
+/// Explains a service that is being removed; this overrides any other explanation.
 fn of_removed(state: &State, service: &Service) -> Explanation {
     let left: Vec<_> = state.tasks_of(&service.key).collect();
     let grace_max = left.iter().map(|t| t.container.stop_grace_ms).max();
@@ -80,13 +80,13 @@ fn of_removed(state: &State, service: &Service) -> Explanation {
     }
 }
 
-/// Slots without a task that is wanted.
+/// Slots that have no task, or only stopping ones.
 fn empty_slots(state: &State, service: &Service) -> Vec<Slot> {
     let is_filled = |slot: Slot| state.tasks_of(&service.key).any(|t| t.slot == slot && t.is_wanted());
     SlotSet::of(state, service).iter().filter(|slot| !is_filled(*slot)).collect()
 }
 
-/// The slot to tell about: one that fails, else one without a task, else one that is on its way.
+/// The slot to explain: a failing one, else an empty one, else one that is starting.
 fn first_troubled(state: &State, service: &Service) -> Option<Slot> {
     let rank = |slot: &Slot| {
         let current = state
@@ -103,7 +103,7 @@ fn first_troubled(state: &State, service: &Service) -> Option<Slot> {
     SlotSet::of(state, service).iter().filter_map(|slot| Some((rank(&slot)?, slot))).min().map(|(_, slot)| slot)
 }
 
-/// All its slots are well: what they came through, or what else is wrong.
+/// Explains a service with no troubled slot: a service-level problem, or else its latest restart.
 fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
     let judged = judge_service(state, service);
     let set = SlotSet::of(state, service);
@@ -145,7 +145,7 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
         (Phase::Running, Some(at)) => format!(", running for {}", span(wall.0.saturating_sub(at.0))),
         _ => String::new(),
     };
-    // A lost one is replaced on another node: if none takes it, each says why.
+    // A lost task is rescheduled. If no other node fits, list the reasons.
     let is_replaced = judged.state == TaskState::Lost && !state.is_bound(service, of) && !service.is_global();
     let elsewhere = is_replaced.then(|| NoNode::judge(state, service, Some(of.node)));
     let why_not_elsewhere = elsewhere.filter(|n| n.fit == 0).map(|n| n.by_filter()).unwrap_or_default();
@@ -164,12 +164,12 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
     }
 }
 
-/// What its engine left out of what was asked for.
+/// Docker's warnings about the task's container.
 fn warned(of: &Task) -> impl Iterator<Item = String> {
     of.status.warnings.iter().map(|warning| format!("the engine says: {warning}"))
 }
 
-/// Its present trouble and since when; for one that is well or on its way, what it came through.
+/// The task's current problem; for a healthy or starting task, how its previous run ended.
 fn cause(state: &State, of: &Task, judged: &Judgement<TaskState>, wall: Wall) -> String {
     let status = &of.status;
     let ended = matches!(status.phase, Phase::Exited | Phase::Failed | Phase::Stopped);
@@ -181,12 +181,12 @@ fn cause(state: &State, of: &Task, judged: &Judgement<TaskState>, wall: Wall) ->
     }
 }
 
-/// It was restarted, or could not be started at first.
+/// Whether the task was restarted or had a failed start.
 fn has_past(state: &State, of: &Task) -> bool {
     of.status.restarts_told() > 0 || last_end(state, of).is_some()
 }
 
-/// How the start before this one ended, and how soon it was started again.
+/// Describes how the task's previous run ended, and how soon it was restarted.
 fn past(state: &State, of: &Task, wall: Wall) -> String {
     let status = &of.status;
     let Some(end) = last_end(state, of) else {
@@ -204,7 +204,7 @@ fn past(state: &State, of: &Task, wall: Wall) -> String {
     format!("{how}, {}{again}", ago(end.at, wall))
 }
 
-/// The newest event that says how a start of this task ended, if there was one before the present.
+/// The newest exit or failure event of a task that was started more than once.
 fn last_end<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
     if of.status.incarnation <= 1 {
         return None;
@@ -223,7 +223,7 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskStat
         (TaskState::BackingOff, Some(at)) => {
             let when = match at.0.saturating_sub(wall.0) {
                 0 => "now".to_owned(),
-                // The node's clock may be another than this one.
+                // Capped, because the node's clock may differ from this server's.
                 ms => format!("in {}", span(ms.min(RESTART_BACKOFF_MAX_MS))),
             };
             format!("its agent tries again {when} (failure {failures_in_a_row} in a row, the pause doubles up to 60s)")
@@ -252,7 +252,7 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskStat
     }
 }
 
-/// What becomes of one whose check fails: one that was never ready may only be slow.
+/// The `next` line for an unhealthy task. One that was never ready may just be slow to start.
 fn of_unhealthy(service: &Service, of: &Task) -> String {
     match of.written() {
         _ if service.spec.restart == RestartPolicy::No => "nothing, as `restart: \"no\"` says".to_owned(),
@@ -273,7 +273,7 @@ fn starts_again(restart: RestartPolicy, status: &TaskStatus) -> bool {
     !is_complete && restart.starts_again(status.failures_in_a_row)
 }
 
-/// As it is written in the manifest.
+/// A restart policy in Compose syntax.
 fn policy(restart: RestartPolicy) -> String {
     match restart {
         RestartPolicy::Always => "always".to_owned(),
@@ -284,7 +284,7 @@ fn policy(restart: RestartPolicy) -> String {
     }
 }
 
-/// `alike`: the slots of which the same is to be said.
+/// Explains a slot without a task. `alike` lists all empty slots to report together.
 fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -> Explanation {
     let name = format!("{}.{slot}", service.key);
     let set = SlotSet::of(state, service);
@@ -322,7 +322,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
     })
 }
 
-/// The node with its data cannot hold it now.
+/// Explains a slot that does not fit on the node that holds its volumes.
 fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Explanation> {
     let home = state.data_home(service, slot)?;
     let why = placement::place_on(state, &FreeCapacity::of(state), service, home).err()?;
@@ -334,7 +334,7 @@ fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Ex
     })
 }
 
-/// Why those it waits for are not there yet, and whether they ever will be.
+/// Detail lines on why each dependency has not met its condition yet.
 fn held_by(state: &State, service: &Service) -> Vec<String> {
     let mut lines = Vec::new();
     for (name, dependency) in blocking_gates(service) {

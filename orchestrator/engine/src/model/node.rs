@@ -12,44 +12,43 @@ use super::is_default;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
-    /// Identity for its whole life.
     pub uid: Uid,
-    /// What it says of itself.
+    /// The details reported by the node's agent.
     pub info: Arc<NodeInfo>,
-    /// The how-manieth subnet of the range it has.
+    /// The index of the node's subnet within the container range.
     pub subnet_index: u32,
     pub network: NodeNetwork,
-    /// Whether its lease is kept, as last decided.
+    /// Whether the leader last marked the node up or down.
     pub reachability: Reachability,
-    /// What it found that is not about one task.
+    /// Node-level status reported by the agent.
     pub conditions: NodeConditions,
-    /// What to do with containers of ours that no set mentioned, by Docker id.
+    /// Whether to keep or stop each orphaned container, by Docker id.
     pub verdicts: BTreeMap<String, Verdict>,
     /// The last host number given to a task, so that addresses rotate.
     pub last_host: u32,
     pub registered_at: Wall,
     /// Last revision that changed its fingerprint, its labels or its reachability.
     pub modified: Revision,
-    /// The labels that operators gave it: each wins over one of its agent's own, which are in `info`.
+    /// Labels set by operators. They override the agent's own labels in `info`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
-    /// The revision that last changed them; 0: none has.
+    /// The revision that last changed `labels`; 0 if none has.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labelled: Revision,
 }
 
-/// Grace after a connection closed while its host still answers, in milliseconds: an agent restarts.
+/// Lease extension after an agent's connection closes, long enough for the agent to restart.
 pub const CLOSED_GRACE_MS: u64 = 30_000;
 
-/// Whether a node's lease is kept.
+/// Whether a node's lease is valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reachability {
     Up,
-    /// It was silent for longer than its lease.
+    /// The node's lease expired.
     Down {
         since: Time,
-        /// The same, for people.
+        /// `since` as wall time, for display.
         since_wall: Wall,
     },
 }
@@ -64,7 +63,7 @@ impl Node {
         self.labels.get(key).or_else(|| self.info.labels.get(key)).map(String::as_str)
     }
 
-    /// All its labels, as `label` tells each of them.
+    /// All labels, with operators' labels overriding the agent's.
     pub fn labels(&self) -> BTreeMap<&str, &str> {
         proto::label::of_node(self.info.labels.iter(), &self.labels)
     }

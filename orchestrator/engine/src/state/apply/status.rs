@@ -1,4 +1,4 @@
-//! What a node says of its tasks: joined forward-only.
+//! Applies the task statuses that agents report, ignoring stale ones.
 
 use proto::assignment::Desired;
 use proto::cause::Cause;
@@ -12,10 +12,10 @@ use crate::outcome::Outcome;
 use crate::state::{KILLS, SLOW_STARTS};
 use crate::words::{exit_words, span};
 
-/// Failures in a row to prepare or start a container, after which it is said to have failed: one may be the registry's.
+/// Consecutive failures to prepare or start before a task counts as failed; a single one may be a registry glitch.
 const PREPARES_TRIED: u32 = 3;
 
-/// Joins each report with what is known. A confirmed stop ends a task that was asked to stop.
+/// Stores each report that is newer than the known status. A confirmed stop removes a task that was asked to stop.
 pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskStatus)]) -> Outcome {
     let mut changed = false;
     for (id, status) in reports {
@@ -24,7 +24,7 @@ pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskSt
             continue;
         }
         changed = true;
-        // An agent that lost its memory counts anew.
+        // An agent that lost its local state counts from zero again, so never lower the count.
         let restarts = status.restarts.max(known.status.restarts);
         let status = TaskStatus { restarts, ..status.clone() };
         tell(state, &known, &status);
@@ -47,7 +47,7 @@ pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskSt
     done(state, changed)
 }
 
-/// Its volumes without a name outlive it: whatever takes its place gets the same ones.
+/// Records the task's anonymous volumes, so that its replacement gets the same ones.
 fn put_volumes(state: &mut State, task: &Task, status: &TaskStatus) {
     for (path, docker_name) in &status.volumes {
         let key = VolumeKey::of_slot(&task.service, task.slot, path, task.node);
@@ -67,7 +67,7 @@ fn put_volumes(state: &mut State, task: &Task, status: &TaskStatus) {
     }
 }
 
-/// Since when it is as it is, and what went wrong with it.
+/// Updates the task's `ready_since`, `phase_since` and last failure after a status change.
 fn date(state: &State, task: &mut Task, before: &TaskStatus) {
     let status = &task.status;
     let goes_on = status.incarnation == before.incarnation || is_same_process(before, status);
@@ -79,7 +79,7 @@ fn date(state: &State, task: &mut Task, before: &TaskStatus) {
     if (before.incarnation, before.phase) != (status.incarnation, status.phase) {
         task.phase_since = state.clock;
     }
-    // What is told of a lost node tells of its loss.
+    // Failures reported while a node is marked down are blamed on the outage, not on the task.
     let is_heard = state.node(task.node).is_some_and(|n| n.is_up());
     let may_be_slow = !task.was_ready && status.cause() != Cause::PostStart && state.version >= SLOW_STARTS;
     if let Some(cause) = setback(before, task, may_be_slow).filter(|_| is_heard && task.is_wanted()) {
@@ -90,13 +90,13 @@ fn date(state: &State, task: &mut Task, before: &TaskStatus) {
     }
 }
 
-/// An agent that lost its memory counts on and finds the same process.
+/// Whether both statuses describe one process. A restarted agent may raise the incarnation without a real restart.
 fn is_same_process(before: &TaskStatus, status: &TaskStatus) -> bool {
     let is_known = !before.container_id.is_empty() && before.started_at.is_some();
     is_known && (&before.container_id, before.started_at) == (&status.container_id, status.started_at)
 }
 
-/// What went wrong between two observations, in words. `may_be_slow`: a check that fails says only that it is still starting.
+/// Describes a failure between two statuses, if any. With `may_be_slow`, a failing health check does not count.
 fn setback(before: &TaskStatus, task: &Task, may_be_slow: bool) -> Option<String> {
     let status = &task.status;
     let moved = (before.incarnation, before.phase) != (status.incarnation, status.phase);
@@ -122,7 +122,7 @@ fn tell(state: &mut State, task: &Task, status: &TaskStatus) {
     }
     if moved {
         let (kind, message) = match status.phase {
-            // Its agent was killed and counts on: nothing happened to it.
+            // Only the agent restarted; the task's process did not.
             Phase::Running if status.restarts.is_some() && is_same_process(before, status) => return,
             Phase::Running if status.restarts_told() > 0 => {
                 ("task-restarted", format!("start {} on its node", status.restarts_told() + 1))
@@ -146,7 +146,7 @@ fn tell(state: &mut State, task: &Task, status: &TaskStatus) {
 /// Exit code of a process that SIGKILL ended.
 const KILLED: i32 = 137;
 
-/// One that was asked to stop and had to be killed when its grace was over: who waits for it is told what to do about it.
+/// Records an event with advice when a stopping task had to be killed after its grace period.
 fn tell_killed(state: &mut State, task: &Task, status: &TaskStatus) {
     let is_news = status.exit_code == Some(KILLED) && task.status.exit_code != Some(KILLED);
     let asks = task.container.stop_signal.as_deref().unwrap_or("SIGTERM");
