@@ -241,7 +241,7 @@ alpha rack removed
         let mut world = World::new(labelled(&[]));
         assert_eq!(world.ctl("node label alhpa disk=ssd").await, 1);
         assert!(world.err.text().contains("did you mean `alpha`?"), "{}", world.err.text());
-        let moved = "the labels of node alpha are at revision 9, not 7 as expected; read them again and decide anew";
+        let moved = "the labels of node alpha are at revision 9, not 7 as expected; check them and try again";
         world.script(|s| s.refusals.push_back(tonic::Status::aborted(moved)));
         assert_eq!(world.ctl("node label alpha disk=ssd --expect 7").await, 1);
         assert!(world.err.text().contains(moved) && world.out.text().is_empty(), "{}", world.err.text());

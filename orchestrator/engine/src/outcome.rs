@@ -78,7 +78,9 @@ pub enum Rejection {
     #[error("project `{0}` is being deleted; apply it again once it is gone")]
     Deleting(ProjectName),
     /// A concurrent apply changed the project.
-    #[error("project `{project}` is at release {present}, not {expected} as expected; read it again and decide anew")]
+    #[error(
+        "project `{project}` is at release {present}, not {expected} as expected; check what changed and try again"
+    )]
     ReleaseMoved {
         project: ProjectName,
         present: u64,
@@ -87,7 +89,7 @@ pub enum Rejection {
     },
     /// The node's labels were changed concurrently.
     #[error(
-        "the labels of node {node} are at revision {present}, not {expected} as expected; read them again and decide anew"
+        "the labels of node {node} are at revision {present}, not {expected} as expected; check them and try again"
     )]
     LabelsMoved {
         /// The node's hostname.
@@ -101,7 +103,7 @@ pub enum Rejection {
     Forgotten,
     /// The timestamp in the request id is too far in the future.
     #[error(
-        "the clock of who asks is {} ahead of the cluster's: set the clock of that host right, or those of the servers",
+        "the clock of who asks is {} ahead of the cluster's: correct the clock on the client or on the servers",
         span(*seconds * 1_000)
     )]
     FromFuture { seconds: u64 },
@@ -117,7 +119,7 @@ pub enum Rejection {
     #[error("the container range has no free subnet for another node")]
     RangeExhausted,
     #[error(
-        "there is no join token {0:016x}: it was revoked, or never was one of this cluster; make one with `ctl token create`"
+        "there is no join token {0:016x}: it was revoked or belongs to another cluster; make one with `ctl token create`"
     )]
     NoToken(u64),
     #[error(
@@ -135,7 +137,7 @@ pub enum Rejection {
         kind: String,
     },
     /// The name or id is already enrolled with a different key.
-    #[error("{subject} is known with another key, and a token alone does not take its place; {remedy}")]
+    #[error("{subject} is known with another key, and a token alone cannot replace that key; {remedy}")]
     Taken { subject: Subject, remedy: String },
     #[error("{0} is not enrolled")]
     NoIdentity(Subject),
@@ -143,21 +145,21 @@ pub enum Rejection {
         "server {0} is not known, or was removed; one that was removed comes back with an empty data directory and a new join token"
     )]
     NoServer(ServerId),
-    #[error("this cluster has its authority already")]
+    #[error("this cluster already has a certificate authority")]
     AuthorityFounded,
     /// A key rotation was requested before the cluster's CA exists.
     #[error(
-        "this cluster has no authority yet, so that nothing shows which sealing key is in use; try again in a moment"
+        "this cluster has no certificate authority yet, so the sealing key in use is unknown; try again in a moment"
     )]
     NotFounded,
     /// The content was encrypted with a retired sealing key.
-    #[error("it was sealed with key {0}, which another one has taken the place of; try again")]
+    #[error("the secret was sealed with key {0}, which has since been replaced; try again")]
     KeyRetired(String),
     /// The command does not match the current rotation's key or phase.
-    #[error("the sealing key is not being replaced by key {0}, or not in this way now")]
+    #[error("no rotation to sealing key {0} is running, or it is in another phase")]
     NoKeyRotation(String),
     /// The new sealing key cannot be used yet, because this server could not decrypt with it.
-    #[error("server {0} has not said that it has the new sealing key")]
+    #[error("server {0} has not confirmed the new sealing key yet")]
     KeyNotSpread(ServerId),
     /// The old sealing key cannot be retired yet, because data is still encrypted with it.
     #[error("something is still sealed with key {0}")]

@@ -56,10 +56,10 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
         };
     }
     if let Err(refusal) = filter::may_hold(&service.spec, node) {
-        return Some(format!("not asked for: {refusal}"));
+        return Some(format!("no task wanted: {refusal}"));
     }
     if !node.is_up() {
-        return Some("not asked for: it is lost".to_owned());
+        return Some("no task wanted: the node is lost".to_owned());
     }
     Some(
         match filter::judge(
@@ -69,7 +69,7 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
             node,
         ) {
             Err(refusal) => format!("slot {slot} has no room: {refusal}"),
-            Ok(()) if blocking_gates(service).next().is_some() => format!("slot {slot} waits for what it depends on"),
+            Ok(()) if blocking_gates(service).next().is_some() => format!("slot {slot} waits for its dependencies"),
             Ok(()) => format!("slot {slot} is placed now"),
         },
     )
@@ -91,10 +91,8 @@ pub(super) fn not_asked_for(state: &State, service: &Service, set: &SlotSet, slo
     };
     let host = &node.info.hostname;
     let (cause, next) = match filter::may_hold(&service.spec, node) {
-        Err(refusal) => {
-            (format!("{host} is not one of its nodes: {refusal}"), "it is asked for as soon as that changes")
-        }
-        Ok(()) => (format!("{host} is lost"), "it is asked for as soon as its node is heard again"),
+        Err(refusal) => (format!("{host} is not eligible: {refusal}"), "it gets a task as soon as that changes"),
+        Ok(()) => (format!("{host} is lost"), "it gets a task as soon as its node is back"),
     };
     Some(Explanation { now: format!("{name} is not asked for"), cause, next: next.to_owned(), detail: Vec::new() })
 }

@@ -70,9 +70,9 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     let detail = told_below.iter().flat_map(|(judged, service)| of_service(state, judged, service, wall)).collect();
     let (cause, next) = match troubled.first() {
         _ if project.deletion.is_some() => {
-            ("it is being deleted".to_owned(), "it is forgotten once nothing of it is left".to_owned())
+            ("it is being deleted".to_owned(), "it disappears once everything in it is removed".to_owned())
         }
-        None => ("all its services are as asked".to_owned(), AS_ASKED.to_owned()),
+        None => ("all its services are in the desired state".to_owned(), AS_ASKED.to_owned()),
         Some((_, service)) => told(state, service, wall),
     };
     Some(Explanation { now, cause, next, detail })

@@ -76,7 +76,7 @@ fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
             format!("nothing by itself: `ctl rollout resume {name}` or `ctl rollout undo {name}`")
         }
         RolloutState::Failed { .. } => {
-            format!("its agents go on trying; fix the cause and apply again, or `ctl rollout undo {name}`")
+            format!("its agents keep trying; fix the cause and apply again, or `ctl rollout undo {name}`")
         }
         RolloutState::Running => match rollout.unplaced.keys().next() {
             Some(slot) => format!(
@@ -95,7 +95,7 @@ fn running_next(state: &State, service: &Service) -> String {
         slots(state, service).into_iter().find(|(_, p)| matches!(p, SlotProgress::Begun | SlotProgress::Ready));
     match in_change {
         Some((slot, SlotProgress::Ready)) => format!(
-            "{}.{slot} counts as done once it has stayed ready for {}; then what it replaces drains and stops",
+            "{}.{slot} counts as done once it has stayed ready for {}; then the old task drains and stops",
             service.key.service,
             span(policy.monitor_ms)
         ),

@@ -28,7 +28,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
         if service.removing { of_removed(state, service) } else { of_what_is_known(state, service, slot, wall) };
     Some(match silent_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
-            cause: format!("the Docker Engine of {host} cannot be used: {problem}; what is told here was seen before"),
+            cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),
             next: format!("its agent goes on asking; nothing is started or stopped on {host} until it answers"),
             ..explained
         },
@@ -110,8 +110,7 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
     let now = format!("{} is {}: {} of {} ready", service.key, judged.state, counts(state, service).ready, set.count());
     if !set.has_any() {
         let next =
-            "it is placed as soon as a node is one where it may be: label one (`ctl node label`), or ask for less"
-                .to_owned();
+            "it is placed as soon as a node is eligible: label one (`ctl node label`), or ask for less".to_owned();
         return Explanation { now, cause: judged.reason, next, detail: global::node_by_node(state, service) };
     }
     if let Some(problem) = port_problem(state, &service.key) {
@@ -192,7 +191,7 @@ fn past(state: &State, of: &Task, wall: Wall) -> String {
     let Some(end) = last_end(state, of) else {
         return match status.restarts_told() {
             0 => "it started and has not ended since".to_owned(),
-            restarts => format!("it was started {} times; how it ended before is forgotten", restarts + 1),
+            restarts => format!("it was started {} times; the earlier exits are no longer on record", restarts + 1),
         };
     };
     let how = if end.message.is_empty() { "it ended" } else { &end.message };
@@ -219,7 +218,7 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskStat
     let TaskStatus { phase, retry_at, failures_in_a_row, .. } = &of.status;
     match (judged.state, retry_at) {
         (TaskState::Ready, _) => AS_ASKED.to_owned(),
-        (TaskState::Complete, _) => "nothing; it has done what it was for".to_owned(),
+        (TaskState::Complete, _) => "nothing; it has completed".to_owned(),
         (TaskState::BackingOff, Some(at)) => {
             let when = match at.0.saturating_sub(wall.0) {
                 0 => "now".to_owned(),
@@ -235,10 +234,12 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskStat
             format!("nothing, as `restart: {}` says; fix the cause and apply again", policy(service.spec.restart))
         }
         (TaskState::Failed, _) => "nothing by itself: fix the cause and apply again".to_owned(),
-        (TaskState::Unhealthy, _) if of.status.cause() == Cause::PostStart => "it runs on; mend the command and apply again".to_owned(),
+        (TaskState::Unhealthy, _) if of.status.cause() == Cause::PostStart => {
+            "it keeps running; fix the command and apply again".to_owned()
+        }
         (TaskState::Unhealthy, _) => of_unhealthy(service, of),
         (TaskState::Lost, _) if service.is_global() => {
-            "it waits for its node: a global service is on no other instead".to_owned()
+            "it waits for its node: a global service's tasks do not move".to_owned()
         }
         (TaskState::Lost, _) if state.is_bound(service, of) => {
             "it waits for its node, because its volume is there; with `ctl node remove` it starts elsewhere with an empty one"
@@ -248,7 +249,7 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskStat
         (TaskState::Stopping, _) => {
             format!("it is killed if it has not ended {} after the signal", span(of.container.stop_grace_ms))
         }
-        _ => "its agent goes on with it".to_owned(),
+        _ => "its agent is working on it".to_owned(),
     }
 }
 
@@ -303,7 +304,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
         return Explanation {
             now: format!("{name} is waiting"),
             cause: gate_words(state, service),
-            next: "it starts as soon as that is so".to_owned(),
+            next: "it starts as soon as that condition is met".to_owned(),
             detail: held_by(state, service),
         };
     }

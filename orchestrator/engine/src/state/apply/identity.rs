@@ -149,7 +149,7 @@ fn taken(subject: Subject) -> Rejection {
             "bring back the key in its data directory, or allow another one with `ctl node revoke {node}`; a copied \
              data directory must be removed whole to join as a new node"
         ),
-        Subject::Server(_) => "start it with an empty data directory: it draws another id".to_owned(),
+        Subject::Server(_) => "start it with an empty data directory: it then gets a new id".to_owned(),
     };
     Rejection::Taken { subject, remedy }
 }

@@ -126,9 +126,8 @@ fn who_expects_another_revision_is_refused() {
     assert!(world.node().labels.is_empty() && world.node().labelled > present, "that they went is dated too");
     let told = moved(0);
     let Outcome::Rejected(why) = told else { panic!("{told:?}") };
-    let words = format!(
-        "the labels of node alpha are at revision {present}, not 0 as expected; read them again and decide anew"
-    );
+    let words =
+        format!("the labels of node alpha are at revision {present}, not 0 as expected; check them and try again");
     assert_eq!(why.to_string(), words);
     let none = Command::LabelNode { node: NodeId(8), set: BTreeMap::new(), remove: BTreeSet::new(), expected: None };
     assert_eq!(world.say(none), Outcome::Rejected(Rejection::NoNode(NodeId(8))));
@@ -180,7 +179,7 @@ fn the_audit_has_the_keys_and_no_value() {
             .to_owned(),
         format!(
             "LabelNode node/0000000000000007 refused: set owner: the labels of node alpha are at revision {at}, \
-             not 1 as expected; read them again and decide anew"
+             not 1 as expected; check them and try again"
         ),
     ];
     assert_eq!(told, want);
