@@ -16,7 +16,7 @@ use proto::task_state::Phase;
 const SHOP_HASHES: [(&str, &str); 5] = [
     ("cart", "b47108101ec86d49"),
     ("front", "ecdb65ed6bf22bc1"),
-    ("payment", "4cb71948cde8fa93"),
+    ("payment", "776a3986228d7068"),
     ("product", "e934d9cf03331a6a"),
     ("user", "92673ddc25c97d5d"),
 ];
