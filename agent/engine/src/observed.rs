@@ -40,11 +40,11 @@ pub enum ContainerState {
     Running {
         /// Docker's start time, which distinguishes one run of a container from the next.
         started_at: Wall,
-        /// On the host.
+        /// The process id on the host.
         pid: i64,
     },
     Exited(Exit),
-    /// Paused, restarting, or a word we do not know: wait and look again. The text is for diagnosis only.
+    /// Paused, restarting or unrecognized: wait and inspect again. The text is for diagnosis only.
     Transitional(String),
     /// Half removed: it can only be removed.
     Dead,

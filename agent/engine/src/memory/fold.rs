@@ -1,6 +1,6 @@
-//! What a look at a task's container teaches: it runs, it ended, it is gone, or it is on its way out.
+//! Updates a task's state from its observed container: running, exited, missing or stopping.
 //!
-//! Pure. Never decides what to do next: that is `task_state`. Called by `Memory::fold`, task by task.
+//! Pure. `task_state` decides the next step. Called by `Memory::fold` for each task.
 
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::cause::EXITED_WITH;
@@ -17,14 +17,13 @@ use crate::observed::{Container, ContainerState, Exit, Observed};
 use crate::task_state::current;
 use crate::volumes;
 
-/// Processes of a task that are recognised when they are seen again.
+/// How many start times are remembered per task, to avoid counting a run twice.
 const COUNTED_KEPT: usize = 2;
 
 impl TaskMemory {
-    /// A process that began at another moment than those that were counted is one more start, whoever started it.
+    /// Counts a restart whenever the container shows a new start time, whoever started it.
     ///
-    /// So the count outlives an agent that was killed before it wrote it down, but for processes that began and ended
-    /// between the ledger's last write and the next agent's first look: it may be too low by them, never too high.
+    /// This survives an agent crash, except for runs that began and ended unobserved. The count is never too high.
     pub(super) fn count(&mut self, assignment: &Assignment, observed: &Observed) {
         let began = current(assignment, observed).and_then(|container| container.state.started_at());
         let Some(began) = began.filter(|began| !self.counted.contains(began)) else { return };
@@ -35,8 +34,8 @@ impl TaskMemory {
         self.counted.drain(..self.counted.len().saturating_sub(COUNTED_KEPT));
     }
 
-    /// Where its data are. The server has to know it before anything takes the task's place, and one of an earlier version did
-    /// not keep it: it is told again with each set that does not show it.
+    /// Puts the container's anonymous volumes into the status; the server needs them before it replaces the task. Older
+    /// servers did not store them, so they are reported again for each assignment set that lacks them.
     pub(super) fn learn_volumes(&mut self, set: &AssignmentSet, assignment: &Assignment, observed: &Observed) {
         if let Some(container) = current(assignment, observed) {
             let volumes = volumes::unnamed(&assignment.container, container);
@@ -51,12 +50,12 @@ impl TaskMemory {
     }
 
     pub(super) fn fold_running(&mut self, assignment: &Assignment, observed: &Observed, now: Time, wall: Wall) {
-        // What an earlier policy left at its end, another may start again.
+        // A changed restart policy may restart a finished task.
         self.finished &= is_left(assignment.restart, self.status.failures_in_a_row);
         let image_check = self.image_check.clone();
         let at_start = health::effective(&assignment.health, image_check.as_ref()).at_start();
         match current(assignment, observed) {
-            // What was seen before a hint of death does not contradict it: only another look ends the suspicion.
+            // Keep `suspect`: this observation may predate the `die` event.
             Some(Container { id, state: ContainerState::Running { started_at, .. }, .. }) => {
                 self.seen_running(assignment, (id, *started_at), at_start, now, wall);
             }
@@ -85,7 +84,7 @@ impl TaskMemory {
         let known = self.status.container_id == id && self.status.started_at == Some(started_at);
         if known && self.status.phase == Phase::Running {
             self.gap = 0;
-            // The image was read in the meantime and has no check, or its hooks were run.
+            // Health can change without a probe: the image turned out to have no check, or hooks finished.
             if at_start == Health::None || !assignment.container.hooks.post_start.is_empty() {
                 let checked = if at_start == Health::None { at_start } else { self.history.health };
                 let health = self.with_hooks(assignment, checked);
@@ -124,9 +123,9 @@ impl TaskMemory {
         match self.status.phase {
             Phase::Running | Phase::Starting if self.gap > 0 && !same => self.begin_incarnation(Phase::Starting),
             Phase::Running | Phase::Starting => {}
-            // Known already.
+            // This exit is already recorded.
             Phase::Exited if same => return,
-            // The start that failed left it as it was.
+            // A failed start left the container in its previous exited state.
             Phase::Failed if self.status.container_id == id => return,
             Phase::Pending | Phase::Preparing | Phase::Prepared | Phase::Exited | Phase::Failed | Phase::Stopped => {
                 self.begin_incarnation(Phase::Starting);
@@ -136,7 +135,7 @@ impl TaskMemory {
         self.ended(exit, policy, now, wall);
     }
 
-    /// The process of this incarnation ended: counts it, says so, and sets when it may start again.
+    /// Records the container's exit: updates the status and failure count, and schedules the restart.
     fn ended(&mut self, exit: &Exit, policy: RestartPolicy, now: Time, wall: Wall) {
         if std::mem::take(&mut self.halted) {
             return self.change(|status| {
@@ -147,7 +146,7 @@ impl TaskMemory {
         }
         let condemned = self.condemned.take();
         let ran_ms = self.started.map_or(0, |at| now.since_ms(at));
-        // One that runs long but never gets healthy has not succeeded.
+        // A long run resets the failure count, unless it was stopped for being unhealthy.
         let lasted = ran_ms >= RESTART_BACKOFF_RESET_MS && condemned.is_none();
         let before = if lasted { 0 } else { self.status.failures_in_a_row };
         let completed = exit.code == Some(0) && condemned.is_none() && policy.completes(exit.by_itself);
@@ -171,7 +170,7 @@ impl TaskMemory {
         });
     }
 
-    /// It is to go: an end is noted without counting it, and once nothing is left it is stopped.
+    /// Updates a task that must stop. An exit is not a failure, and the task is `Stopped` once no container is left.
     pub(super) fn fold_stopping(&mut self, assignment: &Assignment, observed: &Observed, now: Time, wall: Wall) {
         if self.stopping.is_none() {
             let has_endpoint = self.status.is_ready() && !assignment.addresses.is_empty();
