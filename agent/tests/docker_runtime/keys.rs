@@ -72,9 +72,14 @@ async fn the_kernel_and_the_engine_do_what_was_asked() {
     };
     let id = lab.run(&lab.request_for(3, container, vec![lab.address(33)])).await;
     let gateway = lab.network.gateway.to_string();
+    // Recent kernels ignore the soft limit of cgroup v1: it must read as in a container that Docker's own client made.
+    let soft_limit = group("memory/memory.soft_limit_in_bytes", "memory.low");
+    let image = docker(&["inspect", "-f", "{{.Image}}", &id]);
+    let run = ["run", "--rm", "--network=none", "--memory-reservation=32m", "--entrypoint=/bin/busybox", &image];
+    let by_docker = docker(&[&run[..], &["sh", "-c", &soft_limit]].concat());
     for (script, expect) in [
         (group("memory/memory.limit_in_bytes", "memory.max"), "67108864"),
-        (group("memory/memory.soft_limit_in_bytes", "memory.low"), "33554432"),
+        (soft_limit, by_docker.as_str()),
         (group("cpu/cpu.cfs_quota_us", "cpu.max | cut -d' ' -f1"), "25000"),
         (group("cpu/cpu.cfs_period_us", "cpu.max | cut -d' ' -f2"), "50000"),
         (group("cpuset/cpuset.cpus", "cpuset.cpus"), "0"),
@@ -95,6 +100,7 @@ async fn the_kernel_and_the_engine_do_what_was_asked() {
     }
     let inspect = |format: &str| docker(&["inspect", "-f", format, &id]);
     assert_eq!(inspect("{{.HostConfig.MemorySwap}} {{.Config.Domainname}}"), "100663296 example.com");
+    assert_eq!(inspect("{{.HostConfig.MemoryReservation}}"), "33554432");
     let log = r#"{{with .HostConfig.LogConfig}}{{.Type}} {{index .Config "max-size"}}{{end}}"#;
     assert_eq!(inspect(log), "json-file 1m");
     assert_eq!(inspect("{{.HostConfig.IpcMode}}"), "private");
