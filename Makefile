@@ -1,6 +1,6 @@
 # One way to run things, the same for a person and for CI.
 .DEFAULT_GOAL := help
-.PHONY: help quickstart images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation
+.PHONY: help quickstart images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -23,7 +23,7 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="engine log doors writes restart replicas names idle"
+bench: ## measure, each figure beside what it is judged by; PARTS="engine log doors writes restart replicas names network idle"
 	@packaging/bench $(PARTS)
 
 leftovers-before: ## note the state of this machine
@@ -39,6 +39,9 @@ clean-check: ## does the test suite leave the machine as it was?
 
 update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of which may fail; prints the figures
 	@packaging/update-load
+
+network: ## the network's tests at full length: 20 updates under load, 10 minutes without agents; needs root
+	WHERRY_UPDATES=20 WHERRY_AWAY_SECONDS=600 packaging/test --profile long -E 'binary(docker_network)'
 
 upgrade-check: ## does today's build take over from an earlier one without restarting a container? builds both
 	@packaging/upgrade-check

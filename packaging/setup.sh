@@ -60,6 +60,7 @@ missing_packages() {
   have cc || printf '%s\n' gcc
   [[ -e /usr/include/stdlib.h ]] || printf '%s\n' libc6-dev
   [[ -x /bin/busybox ]] && [[ $(ldd /bin/busybox 2>&1) != *"=>"* ]] || printf '%s\n' busybox-static
+  PATH=$PATH:/usr/sbin:/sbin have nft || printf '%s\n' nftables
   have dockerd || engine_answers || printf '%s\n' docker.io
 }
 

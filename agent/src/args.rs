@@ -47,7 +47,8 @@ pub struct Args {
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]
     pub labels: Vec<(String, String)>,
     /// What containers on this node may ask for, separated by commas: privileged, devices, capabilities, net-raw,
-    /// security-opt, host-paths, engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup; by default nothing
+    /// security-opt, host-paths, engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup,
+    /// host-network; by default nothing
     #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',')]
     pub allow: Vec<Permission>,
 }

@@ -40,4 +40,9 @@ pub enum AgentError {
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
+    /// The host lacks what the network needs; the text has the remedy.
+    #[error("{0}")]
+    UnsupportedHost(String),
+    #[error("cannot control the node's data plane")]
+    Dataplane(#[source] std::io::Error),
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use crate::config::{AgentError, Config};
+use crate::dataplane::{self, protocol::DataplaneDir};
 use crate::files;
 use crate::hooks;
 use crate::images::garbage_collection::{self, OwnImages};
@@ -26,6 +27,9 @@ pub async fn teardown(config: &Config) -> Result<(), AgentError> {
     if let Some(set) = ledger.assignments()?.whole() {
         let runtime: Arc<dyn ContainerRuntime> = Arc::new(DockerRuntime::new(&config.docker));
         stop_all(Arc::clone(&runtime), &set, true).await?;
+        // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.
+        let dir = DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane)?;
+        dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
         runtime.remove_network(&marks(&set)).await?;
         garbage_collection::clear_nameless(&OwnImages::of(&config.data_dir), &*runtime).await;
     }

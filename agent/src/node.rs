@@ -12,8 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
 use crate::config::{AgentError, Config};
-use crate::dns::zone::Zone;
-use crate::dns::{resolver, self_test};
+use crate::dataplane::gate::NetworkGate;
+use crate::dataplane::protocol::DataplaneDir;
+use crate::dataplane::{client, containers, planner, server};
 use crate::files::Files;
 use crate::halt::stop_all;
 use crate::identity;
@@ -21,24 +22,43 @@ use crate::images::{self, garbage_collection::OwnImages};
 use crate::ledger::Ledger;
 use crate::log_streams::LogStreams;
 use crate::network::connections::Connections;
-use crate::network::forwarder::{Forwarder, keep_wanted};
+use crate::network::kernel;
+use crate::network::sockets::Sockets;
 use crate::reporter::Reporter;
 use crate::runtime::ContainerRuntime;
 use crate::runtime::docker::DockerRuntime;
+use crate::self_test;
 use crate::session::{Door, Host, Link, ServerBlobs, Session, conditions as node_conditions};
 use crate::worker::{self, Parts, View};
 
 /// Runs the agent until `stop`. Containers keep running afterwards.
 pub async fn run(config: Config, stop: CancellationToken) -> Result<(), AgentError> {
     let runtime = Arc::new(DockerRuntime::allowing(&config.docker, config.allow.clone()));
-    run_on(config, runtime, Clock::real(), stop).await
+    kernel::check_host().map_err(AgentError::UnsupportedHost)?;
+    run_with(config, runtime, Clock::real(), DataplaneMode::Process, stop).await
 }
 
-/// Like `run`, with an injected runtime and clock.
+/// Runs a node on any runtime and clock, for tests. Serves names and ports itself, and leaves the kernel alone.
 pub async fn run_on(
     config: Config,
     runtime: Arc<dyn ContainerRuntime>,
     clock: Clock,
+    stop: CancellationToken,
+) -> Result<(), AgentError> {
+    run_with(config, runtime, clock, DataplaneMode::Embedded, stop).await
+}
+
+#[derive(PartialEq)]
+enum DataplaneMode {
+    Process,
+    Embedded,
+}
+
+async fn run_with(
+    config: Config,
+    runtime: Arc<dyn ContainerRuntime>,
+    clock: Clock,
+    mode: DataplaneMode,
     stop: CancellationToken,
 ) -> Result<(), AgentError> {
     let ledger = Arc::new(Ledger::open(&config.data_dir)?);
@@ -62,24 +82,27 @@ pub async fn run_on(
     let (accepted, accepted_seen) = watch::channel(set);
     let (endpoints, endpoints_seen) = watch::channel(Arc::new(table));
     let (view, view_seen) = watch::channel(View::default());
-    let (zone, zone_seen) = watch::channel(Arc::new(Zone::default()));
-    let (forwards, forwards_seen) = watch::channel(Vec::new());
-    let (names_problem, names_problem_seen) = watch::channel(String::new());
+    let (interfaces, interfaces_seen) = watch::channel(None);
+    let (plans, plans_seen) = watch::channel(None);
+    let (status, status_seen) = watch::channel(None);
     let (firewall_problem, firewall_problem_seen) = watch::channel(String::new());
     let (conditions, conditions_seen) = watch::channel(NodeConditions::default());
-    let (wanted, wanted_seen) = watch::channel(Vec::new());
 
     let mut rooms = JoinSet::new();
-    rooms.spawn(until(stop.clone(), resolver::keep_zone(node, endpoints_seen, view_seen.clone(), zone)));
-    rooms.spawn(until(stop.clone(), keep_wanted(accepted_seen.clone(), wanted)));
-    let (set, seen) = (accepted_seen.clone(), view_seen.clone());
-    rooms.spawn(resolver::run(set, seen, zone_seen.clone(), names_problem, stop.clone()));
-    let connections = Connections::default();
-    rooms.spawn(Forwarder::run(wanted_seen, zone_seen, forwards, connections.clone(), stop.clone()));
-    let problems = [names_problem_seen, firewall_problem_seen];
-    rooms.spawn(until(stop.clone(), node_conditions::keep(view_seen.clone(), forwards_seen, problems, conditions)));
-    let test = self_test::run(accepted_seen.clone(), view_seen.clone(), Arc::clone(&runtime), firewall_problem);
-    rooms.spawn(until(stop.clone(), test));
+    let (sets, views) = (|| accepted_seen.clone(), || view_seen.clone());
+    let dataplane_dir = || DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane);
+    let (connections, mut gate) = (Connections::default(), NetworkGate::default());
+    rooms.spawn(until(stop.clone(), planner::run(sets(), endpoints_seen, views(), interfaces_seen, plans)));
+    if mode == DataplaneMode::Process {
+        gate = NetworkGate(Some(status_seen.clone()));
+        rooms.spawn(until(stop.clone(), client::run(dataplane_dir()?, plans_seen.clone(), status)));
+        rooms.spawn(until(stop.clone(), containers::set_up(sets(), views(), interfaces)));
+        rooms.spawn(until(stop.clone(), containers::watch_clients(sets(), views(), connections.clone())));
+        rooms.spawn(until(stop.clone(), self_test::run(plans_seen, firewall_problem)));
+    } else {
+        rooms.spawn(server::serve(plans_seen, status, None, Sockets::default(), stop.clone()));
+    }
+    rooms.spawn(until(stop.clone(), node_conditions::keep(views(), status_seen, firewall_problem_seen, conditions)));
     let own = OwnImages::of(&config.data_dir);
     rooms.spawn(images::garbage_collection::keep(own, Arc::clone(&runtime), link.clone(), node, stop.clone()));
     let logs = LogStreams::new(Arc::clone(&runtime), link.clone());
@@ -105,7 +128,8 @@ pub async fn run_on(
     let (halt, pulse, set) = (config.halt, config.pulse, accepted_seen.clone());
     let engine = Arc::clone(&runtime);
     let (accepted, for_worker) = (accepted_seen, halt.clone());
-    let parts = Parts { runtime, files, ledger, reporter, clock, accepted, view, connections, pulse, halt: for_worker };
+    let parts =
+        Parts { runtime, files, ledger, reporter, clock, accepted, view, connections, gate, pulse, halt: for_worker };
     worker::run(parts, memory, stop.clone()).await;
     let set = set.borrow().clone().filter(|_| halt.is_cancelled());
     let halted = match set {
@@ -116,6 +140,9 @@ pub async fn run_on(
         stop.cancel();
     }
     while rooms.join_next().await.is_some() {}
+    if halt.is_cancelled() {
+        client::stop(&dataplane_dir()?).await.map_err(AgentError::Dataplane)?;
+    }
     Ok(halted?)
 }
 

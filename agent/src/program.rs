@@ -9,26 +9,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::args::Args;
 use crate::config::Config;
+use crate::dataplane;
 use crate::node;
 use crate::watchdog::Watchdog;
 
 /// Runs the agent until a signal arrives, then exits with 0. `words` is argv, including the program name.
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
+    if dataplane::program::is_called() {
+        return dataplane::program::main(words);
+    }
     let config = Config::from(Args::parse_from(words));
     proto::journal::open("info");
     proto::open_files::raise_limit();
     if let Err(error) = proto::peer::keep_memory_to_itself() {
         tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");
     }
-    let ended =
-        tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(run(config)));
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: {}", proto::chain::in_one_line(error.as_ref()));
-            ExitCode::FAILURE
-        }
-    }
+    crate::process::exit_code_of(run(config))
 }
 
 async fn run(config: Config) -> anyhow::Result<()> {

@@ -7,7 +7,7 @@
 use agent::runtime::build::build_image;
 use agent::runtime::docker::{DEFAULT_ENDPOINT, DockerRuntime};
 use agent::session::Door;
-use agent::{Config, run, teardown};
+use agent::{Config, run_on, teardown};
 use proto::assignment::{Assignment, AssignmentSet, Desired, NodeNetwork};
 use proto::build::{BuildContext, BuildSpec};
 use proto::hello::hello;
@@ -198,6 +198,9 @@ async fn a_node_runs_restarts_adopts_and_leaves_nothing_behind() {
         halt: tokio_util::sync::CancellationToken::new(),
     };
 
+    let run = |config, stop| {
+        run_on(config, std::sync::Arc::new(DockerRuntime::new(&endpoint())), agent::clock::Clock::real(), stop)
+    };
     let stop = CancellationToken::new();
     let node = tokio::spawn(run(config.clone(), stop.clone()));
     let first = running(&mut seen, 1).await;

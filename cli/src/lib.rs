@@ -42,6 +42,9 @@ use session::Session;
 
 /// Runs ctl with the given argv and returns its exit code.
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
+    if dev::dataplane::is_called() {
+        return dev::dataplane::main(words);
+    }
     let words: Vec<OsString> = words.collect();
     if let Some(shell) = std::env::var_os(complete::SHELL_VARIABLE).filter(|shell| !shell.is_empty()) {
         return complete(&shell.to_string_lossy(), &words);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::id::{ClusterId, NodeId, ServiceKey, ServiceName, SessionId, Slot, TaskId};
 use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
+use crate::ranges::Cidr;
 use crate::revision::{Epoch, Revision};
 use crate::spec::{ContainerSpec, ExposedPort, HealthSpec, PortSpec, RestartPolicy, VolumeSpec};
 
@@ -37,6 +38,27 @@ pub struct AssignmentSet {
     pub remove_volumes: Vec<String>,
 }
 
+impl AssignmentSet {
+    /// For `network_mode: service:NAME`, the task whose network namespace `task` joins: that service's newest here.
+    pub fn network_owner(&self, task: &Assignment) -> Option<&Assignment> {
+        let owner = task.network_service()?;
+        self.tasks.values().rev().find(|other| other.service == owner && other.desired == Desired::Run)
+    }
+
+    /// The address on the bridge at which a task listens: its own, or its network owner's.
+    pub fn address_of(&self, task: &Assignment) -> Option<Ipv4Addr> {
+        self.network_owner(task).unwrap_or(task).own_address()
+    }
+
+    /// Whether a task stops without draining because the next one of its slot cannot start before.
+    pub fn stops_for_successor(&self, task: &Assignment) -> bool {
+        let follows = |other: &Assignment| {
+            other.desired != Desired::Stop && (&other.service, other.slot) == (&task.service, task.slot)
+        };
+        task.desired == Desired::Stop && task.drain_ms == 0 && self.tasks.values().any(follows)
+    }
+}
+
 /// The subnet of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,6 +69,12 @@ pub struct NodeNetwork {
     pub prefix: u8,
     /// The node's own address in it, such as 10.210.3.1: gateway and DNS server of its containers.
     pub gateway: Ipv4Addr,
+}
+
+impl NodeNetwork {
+    pub fn cidr(&self) -> Cidr {
+        Cidr::containing(self.subnet, self.prefix).unwrap_or(Cidr::host(self.subnet))
+    }
 }
 
 /// What is wanted of a task.
@@ -105,6 +133,22 @@ pub struct Assignment {
     /// Services of its project that it depends on: it stops before them.
     #[serde(default)]
     pub depends_on: BTreeSet<ServiceName>,
+}
+
+impl Assignment {
+    /// `None` with any `network_mode`: the address that the task was given stays unused.
+    pub fn own_address(&self) -> Option<Ipv4Addr> {
+        let address = self.addresses.iter().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(*v4) } else { None });
+        address.filter(|_| self.container.isolation.is_on_bridge())
+    }
+
+    /// The service that `network_mode: service:NAME` names.
+    pub fn network_service(&self) -> Option<ServiceKey> {
+        Some(ServiceKey {
+            service: self.container.isolation.network_of.clone()?,
+            project: self.service.project.clone(),
+        })
+    }
 }
 
 fn is_zero(ms: &u64) -> bool {

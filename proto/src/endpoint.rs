@@ -4,11 +4,15 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use crate::id::{NodeId, ServiceKey, ServiceName, Slot, TaskId};
+use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
-use crate::spec::Protocol;
+use crate::spec::{EndpointMode, Protocol};
+
+/// The network of all services whose spec has no `connectivity`. No manifest can name it.
+pub const OPEN_NETWORK: &str = "*";
 
 /// All services and their endpoints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -21,6 +25,9 @@ pub struct EndpointTable {
     /// Every service, also one without endpoints: its name exists.
     #[serde(with = "entries")]
     pub services: BTreeMap<ServiceKey, ServiceEndpoints>,
+    /// `None` from servers of the first release.
+    #[serde(default)]
+    pub ranges: Option<Ranges>,
 }
 
 impl EndpointTable {
@@ -45,6 +52,31 @@ pub struct ServiceEndpoints {
     /// What its own tasks call other services of its project, in lower case.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub links: BTreeMap<String, ServiceName>,
+    #[serde(default)]
+    pub network: ServiceNetwork,
+}
+
+/// How a service is reached, and by whom. The default is what servers of the first release mean.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct ServiceNetwork {
+    pub address: Option<Ipv4Addr>,
+    pub mode: EndpointMode,
+    /// The service's networks by their names in the cluster, each with its aliases there.
+    pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// All its networks are internal.
+    pub internal: bool,
+    /// Its endpoints' addresses belong to a node or to another service (`network_mode`).
+    pub borrowed: bool,
+    /// A task is likely to run soon, so a client that finds no endpoint should wait instead of being refused.
+    pub expects_endpoint: bool,
+}
+
+impl ServiceNetwork {
+    /// The names of the service's networks; at least one.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.aliases.keys().map(String::as_str).chain(self.aliases.is_empty().then_some(OPEN_NETWORK))
+    }
 }
 
 /// A port of a service.

@@ -70,6 +70,8 @@ pub enum Permission {
     HostUserns,
     /// `cgroup: host`.
     HostCgroup,
+    /// `network_mode: host`.
+    HostNetwork,
 }
 
 /// A feature that older agents or Docker versions lack.
@@ -172,6 +174,9 @@ fn volume(name: &str, volume: &VolumeSpec, sockets: &[&str], asks: &mut Vec<(Per
 }
 
 fn isolation(isolation: &Isolation, asks: &mut Vec<(Permission, String)>) {
+    if isolation.host_network {
+        asks.push((Permission::HostNetwork, "network_mode: host".to_owned()));
+    }
     if isolation.privileged {
         asks.push((Permission::Privileged, "privileged".to_owned()));
     }
@@ -282,6 +287,7 @@ fn has_latest_keys(c: &ContainerSpec, volumes: &Volumes) -> bool {
     };
     c.hooks != Hooks::default()
         || c.mac_address.is_some()
+        || c.isolation.borrows_network()
         || !c.isolation.device_requests.is_empty()
         || c.mounts.iter().any(in_mount)
 }
@@ -310,7 +316,7 @@ fn has_later_keys(c: &ContainerSpec) -> bool {
 
 impl Permission {
     /// All permissions, in the order used in help and documentation.
-    pub const ALL: [Permission; 12] = [
+    pub const ALL: [Permission; 13] = [
         Permission::Privileged,
         Permission::Devices,
         Permission::Capabilities,
@@ -323,6 +329,7 @@ impl Permission {
         Permission::HostUts,
         Permission::HostUserns,
         Permission::HostCgroup,
+        Permission::HostNetwork,
     ];
 
     /// The permission's name in `--allow`.
@@ -346,6 +353,7 @@ impl Permission {
             Permission::HostUts => "allow.host-uts",
             Permission::HostUserns => "allow.host-userns",
             Permission::HostCgroup => "allow.host-cgroup",
+            Permission::HostNetwork => "allow.host-network",
         }
     }
 }

@@ -48,9 +48,12 @@ pub struct NodeConditions {
     pub strangers: Vec<Stranger>,
     /// Docker names of volumes it removed on request.
     pub removed_volumes: Vec<String>,
-    /// Why DNS does not work for the node's containers; empty if it works.
+    /// What disturbs the containers' network, such as a firewall or an overlapping route; empty if nothing does.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub names_problem: String,
+    pub network_problem: String,
+    /// The latest repair of the node's rules or routes. Each new text becomes an event.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub network_repair: String,
 }
 
 /// One published port on one node.

@@ -3,6 +3,7 @@
 //! Never knows YAML, the wire or Docker. `cli/manifest` lowers into it, admission judges it, the agent translates it.
 //! Rules of the keys: Compose Specification, sections 05 (services) to 09 (secrets).
 
+mod connectivity;
 mod container;
 mod hooks;
 mod isolation;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use crate::id::{ProjectName, ServiceName};
 use crate::limits::{DRAIN_DEFAULT_MS, UPDATE_DEADLINE_DEFAULT_MS, UPDATE_MONITOR_DEFAULT_MS};
+pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
 };
@@ -26,6 +28,8 @@ pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
 
 /// The version of State that knows services which are complete once they end by themselves.
 const COMPLETES: u32 = 10;
+/// The version of State that has service addresses and separate networks.
+const CONNECTIVITY: u32 = 10;
 
 /// A whole project as applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +54,9 @@ impl ProjectSpec {
     pub fn for_version(mut self, version: u32) -> ProjectSpec {
         let unknown = |s: &&mut ServiceSpec| s.restart == RestartPolicy::UnlessComplete {} && version < COMPLETES;
         self.services.values_mut().filter(unknown).for_each(|s| s.restart = RestartPolicy::Always);
+        for service in self.services.values_mut().filter(|_| version < CONNECTIVITY) {
+            service.connectivity.take_if(|connectivity| !connectivity.is_binding());
+        }
         self
     }
 }
@@ -101,6 +108,10 @@ pub struct ServiceSpec {
     /// What its containers call other services of its project, in lower case.
     #[serde(default, skip_serializing_if = "is_default")]
     pub links: BTreeMap<String, ServiceName>,
+    /// `None` in specs of the first release and of programs written for it: such services have no service address, and all
+    /// reach each other.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub connectivity: Option<Connectivity>,
 }
 
 impl ServiceSpec {
@@ -478,6 +489,7 @@ impl Default for ServiceSpec {
             drain_ms: DRAIN_DEFAULT_MS,
             drain_fixed: false,
             links: BTreeMap::new(),
+            connectivity: None,
         }
     }
 }

@@ -137,6 +137,8 @@ impl World {
             ["tasks"] => self.tasks(),
             ["services"] => self.services(),
             ["endpoints"] => self.endpoints(),
+            ["networks"] => self.networks(),
+            ["reach", from, to] => self.reach(from, to),
             ["why", name] => self.why(name),
             ["why", "node", name] => self.why_node(name),
             ["why", "project", name] => self.why_project(name),

@@ -95,7 +95,7 @@ fn a_global_service_has_one_task_on_the_node_and_is_updated_like_any_other() {
 #[test]
 fn an_unhealthy_container_leaves_the_names_and_is_restarted() {
     let mut dev = Dev::start("sick");
-    let more = "    deploy: {replicas: 2}\n    healthcheck:\n      test: [CMD, /bin/test, \"!\", -e, /sick]\n      \
+    let more = "    deploy: {replicas: 2, endpoint_mode: dnsrr}\n    healthcheck:\n      test: [CMD, /bin/test, \"!\", -e, /sick]\n      \
                 interval: 200ms\n      retries: 2\n";
     dev.apply(&project("sick", &[service("web", "rm -f /sick; exec sleep 1000", more)])).expect(0);
     let resolver = dev.resolver();

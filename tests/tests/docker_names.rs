@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use tests::docker::dev::{Dev, project, service};
+use tests::docker::host::address_in;
 use tests::docker::until_true;
 use tests::docker::wire::{lookup, within};
 
@@ -37,7 +38,7 @@ fn a_check_finds_its_own_service_and_members_find_each_other() {
     let alone = service("store", SLEEP, &check("nslookup -type=a store | grep -q '^Address: '"));
     let three = "[ $(nslookup -type=a member | grep -c '^Address: ') -ge 3 ]";
     let members = service("member", SLEEP, &(check(three) + "    deploy: {replicas: 3}\n"));
-    let never = service("never", SLEEP, &check("exit 1"));
+    let never = service("never", SLEEP, &(check("exit 1") + "    deploy: {endpoint_mode: dnsrr}\n"));
     let path = dev.write("project.yaml", &project("own", &[alone, members, never]));
     dev.ctl(&["apply", "--no-wait", "-f", &path]).expect(0);
     let health = |task: &str| dev.get("tasks")[task]["health"].as_str().unwrap_or_default().to_owned();
@@ -45,7 +46,7 @@ fn a_check_finds_its_own_service_and_members_find_each_other() {
         until_true("it finds itself, and is healthy by that", || health(task) == "healthy");
     }
     assert_eq!(asked_by(&dev, "own/member.2", "member")[0], address(&dev, "own/member.2"), "itself first");
-    assert_eq!(asked_by(&dev, "own/store.1", "member").len(), 3);
+    assert_eq!(asked_by(&dev, "own/store.1", "tasks.member").len(), 3);
     assert_ne!(health("own/never.1"), "healthy");
     assert_eq!(asked_by(&dev, "own/store.1", "never"), [address(&dev, "own/never.1")], "it runs, so it has a name");
     dev.down();
@@ -66,14 +67,18 @@ fn every_word_of_a_file_finds_its_container() {
     ];
     dev.apply(&project(name, &services)).expect(0);
     let db = address(&dev, "words/db.1");
+    let of_service = |name: &str| address_in(&dev.get("services")[name]["address"]);
     let container = format!("my_db.{unique}");
-    for word in ["db", "store", "dbhost", "DBHOST", &container, "words-db-1", "db-1", "1.db", "tasks.db", "mysql"] {
+    for word in ["db", "store", "dbhost", "DBHOST", &container, "mysql"] {
+        assert_eq!(asked_by(&dev, "words/app.1", word), [of_service("words/db")], "{word}");
+    }
+    for word in ["words-db-1", "db-1", "1.db", "tasks.db"] {
         assert_eq!(asked_by(&dev, "words/app.1", word), [db], "{word}");
     }
     let app = dev.container("words/app.1");
     let resolver = dev.resolver();
-    assert_eq!(within(&app, || lookup(resolver, "db.words").addresses), [db]);
-    assert_eq!(asked_by(&dev, "words/old.1", "mysql"), [address(&dev, "words/other.1")], "a link is for one service");
+    assert_eq!(within(&app, || lookup(resolver, "db.words").addresses), [of_service("words/db")]);
+    assert_eq!(asked_by(&dev, "words/old.1", "mysql"), [of_service("words/other")], "a link is for one service");
     let stranger = within(&dev.container("words/db.1"), || lookup(resolver, "mysql.words.svc.cluster.local"));
     assert_eq!((stranger.code.as_str(), stranger.addresses.len()), ("NXDomain", 0), "and for no other");
     dev.down();

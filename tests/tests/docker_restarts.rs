@@ -51,7 +51,7 @@ fn killed_tasks_run_again_and_are_not_named_while_dead() {
     let mut dev = Dev::start("again");
     let script = format!("sleep {STARTING}; exec httpd -f -p 8080");
     let more = format!(
-        "    deploy: {{replicas: {REPLICAS}}}\n    x-wherry: {{health: {{tcp: {{port: 8080}}, interval: 1s, \
+        "    deploy: {{replicas: {REPLICAS}, endpoint_mode: dnsrr}}\n    x-wherry: {{health: {{tcp: {{port: 8080}}, interval: 1s, \
          start_interval: 100ms, start_period: 20s}}}}\n"
     );
     let file = project("again", &[service("web", &script, &more)]);

@@ -67,14 +67,18 @@ fn names_resolve(dev: &Dev) {
     let tasks = dev.get("tasks");
     let of = |task: &str| tasks[task]["addresses"][0].as_str().expect("an address").parse().expect("an address");
     let products = BTreeSet::from([of("shop/product.1"), of("shop/product.2")]);
-    assert_eq!(addresses("product.shop.svc.cluster.local"), products);
+    assert_eq!(addresses("tasks.product.shop.svc.cluster.local"), products);
     assert_eq!(addresses("2.product.shop.svc.cluster.local"), BTreeSet::from([of("shop/product.2")]));
     assert_eq!(lookup(dev.resolver(), "nobody.shop.svc.cluster.local").code, "NXDomain");
 
     let inside = ["exec", &dev.container("shop/front.1"), "/bin/wget", "-q", "-O", "-", "http://cart:8080/"];
     assert!(docker(&inside).contains("\"replica\":\"cart-1\""), "short names are completed");
     let asked = dev.ctl(&["dns", "lookup", "cart.shop"]).expect(0);
-    assert!(asked.out.contains(&of("shop/cart.1").to_string()), "{}", asked.out);
+    assert!(
+        asked.out.contains(dev.get("services")["shop/cart"]["address"].as_str().expect("an address")),
+        "{}",
+        asked.out
+    );
 }
 
 fn lists_have_their_shape(dev: &Dev) {

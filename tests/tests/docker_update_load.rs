@@ -9,6 +9,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
+use tests::docker::amount;
 use tests::docker::dev::{Dev, project, service};
 use tests::docker::load::{Clients, Way};
 use tests::docker::wire::free_port;
@@ -31,15 +32,9 @@ services:
     )
 }
 
-/// A number from the environment, or the short form's.
-fn wanted(variable: &str, short: u64) -> u64 {
-    let text = std::env::var(variable).ok();
-    text.map_or(short, |text| text.parse().unwrap_or_else(|e| panic!("{variable}={text}: {e}")))
-}
-
 #[test]
 fn no_request_fails_while_four_replicas_are_updated() {
-    let (updates, requests) = (wanted("WHERRY_UPDATES", 2), wanted("WHERRY_REQUESTS", 20_000));
+    let (updates, requests) = (amount("WHERRY_UPDATES", 2), amount("WHERRY_REQUESTS", 20_000));
     let mut dev = Dev::start("load");
     let (port, project) = (free_port(), format!("load-{}", dev.unique));
     let apply = |dev: &Dev, release: u64| {

@@ -270,6 +270,7 @@ fn in_docker(loaded: &Loaded, name: &ServiceName) -> Value {
             prefix: 24,
             gateway: Ipv4Addr::new(10, 210, 0, 1),
         },
+        network_container: Some("its-container".to_owned()),
         resolv_conf: "/files/resolv.conf".into(),
         files,
         name: format!("{}-{name}-1", loaded.spec.name),

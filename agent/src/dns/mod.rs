@@ -2,8 +2,8 @@
 //!
 //! Pure: `zone`, `names` and `service` look names up, `answer` builds records, `packet` and `fast` encode them. With
 //! I/O: `server` and `tcp` own the sockets, `upstream` and `host_resolvers` forward external names, `resolver` keeps
-//! everything up to date, `self_test` detects a blocking firewall. `resolv_conf` renders the containers' file. Never
-//! queries the control plane and never caches. Called by the agent's composition root.
+//! everything up to date. `resolv_conf` renders the containers' file. Never
+//! queries the control plane and never caches. Runs in the data plane.
 
 pub mod answer;
 mod fast;
@@ -12,7 +12,6 @@ mod names;
 pub mod packet;
 pub mod resolv_conf;
 pub mod resolver;
-pub mod self_test;
 pub mod server;
 mod server_state;
 pub mod service;

@@ -21,6 +21,7 @@ use super::server_state::{ServerState, first_seed};
 use super::tcp;
 use super::upstream::{OwnServers, Resolvers, Upstreams};
 use super::zone::Zone;
+use crate::network::sockets::{Registration, Sockets};
 
 /// No valid query is longer; a longer datagram is cut off and rejected as malformed.
 const DATAGRAM_MAX_BYTES: usize = 4_096;
@@ -43,6 +44,7 @@ pub struct DnsConfig {
     pub clients: Vec<Cidr>,
     /// Per-client overrides of `resolvers` (Compose `dns:`).
     pub own_servers: watch::Receiver<Arc<OwnServers>>,
+    pub sockets: Sockets,
 }
 
 #[derive(Debug)]
@@ -51,6 +53,7 @@ pub struct DnsServer {
     udp: Vec<UdpSocket>,
     tcp: TcpListener,
     shared: Arc<ServerState>,
+    _registration: Registration,
 }
 
 // === impl DnsServer ===
@@ -58,7 +61,12 @@ pub struct DnsServer {
 impl DnsServer {
     /// Binds UDP and TCP on the same port. Must be called inside a Tokio runtime.
     pub fn bind(config: DnsConfig, zone: watch::Receiver<Arc<Zone>>) -> Result<DnsServer, DnsError> {
-        let (address, tcp, udp) = bind_both(config.address)?;
+        let failed = |error| DnsError::from_bind(config.address, error);
+        let opened = config.sockets.open(format!("dns {}", config.address), || bind_both(config.address));
+        let (mut udp, _registration) = opened.map_err(failed)?;
+        let tcp = TcpListener::from_std(udp.remove(0).into()).map_err(failed)?;
+        let udp = udp.into_iter().map(|socket| UdpSocket::from_std(socket.into()).map_err(failed));
+        let (address, udp) = (tcp.local_addr().map_err(failed)?, udp.collect::<Result<_, _>>()?);
         let shared = Arc::new(ServerState {
             zone,
             upstreams: Upstreams::new(config.resolvers),
@@ -66,8 +74,9 @@ impl DnsServer {
             clients: config.clients,
             own: address,
             own_servers: config.own_servers,
+            handed_over: config.sockets.handed_over,
         });
-        Ok(DnsServer { address, udp, tcp, shared })
+        Ok(DnsServer { address, udp, tcp, shared, _registration })
     }
 
     pub fn local_addr(&self) -> SocketAddr {
@@ -90,12 +99,12 @@ async fn serve_udp(socket: Arc<UdpSocket>, shared: Arc<ServerState>, tasks: Task
     let mut packet = vec![0; DATAGRAM_MAX_BYTES];
     let mut reply = Vec::with_capacity(DATAGRAM_MAX_BYTES);
     let mut seed = first_seed();
-    let stopped = stop.cancelled();
+    let stopped = stop.run_until_cancelled(shared.handed_over.cancelled());
     tokio::pin!(stopped);
     loop {
         let received = tokio::select! {
             biased;
-            () = &mut stopped => return,
+            _ = &mut stopped => return,
             received = socket.recv_from(&mut packet) => received,
         };
         let (query, peer) = match received {
@@ -137,40 +146,37 @@ async fn send(socket: &UdpSocket, reply: &[u8], peer: SocketAddr) {
 
 // === Binding ===
 
-type Bound = (SocketAddr, TcpListener, Vec<UdpSocket>);
-
-fn bind_both(wanted: SocketAddr) -> Result<Bound, DnsError> {
+/// The TCP listener first, then the UDP sockets.
+fn bind_both(wanted: SocketAddr) -> std::io::Result<Vec<Socket>> {
     let mut attempts = if wanted.port() == 0 { ANY_PORT_ATTEMPTS } else { 1 };
     loop {
         attempts -= 1;
         match try_bind_both(wanted) {
             Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && attempts > 0 => {}
-            outcome => return outcome.map_err(|error| DnsError::from_bind(wanted, error)),
+            outcome => return outcome,
         }
     }
 }
 
-fn try_bind_both(wanted: SocketAddr) -> std::io::Result<Bound> {
+fn try_bind_both(wanted: SocketAddr) -> std::io::Result<Vec<Socket>> {
     let listener = socket(wanted, Type::STREAM)?;
     // Connections of a previous run that are still closing must not keep the port.
     listener.set_reuse_address(true)?;
     listener.bind(&wanted.into())?;
     listener.listen(128)?;
-    let tcp = TcpListener::from_std(listener.into())?;
-    let address = tcp.local_addr()?;
+    let address = listener.local_addr()?.as_socket().unwrap_or(wanted);
     // Bind once without `SO_REUSEPORT` to detect a second agent, which would otherwise silently share the port.
     socket(address, Type::DGRAM)?.bind(&address.into())?;
     let count = std::thread::available_parallelism().map_or(1, usize::from).min(UDP_SOCKETS_MAX);
-    let udp = (0..count).map(|_| udp_socket(address)).collect::<std::io::Result<_>>()?;
-    Ok((address, tcp, udp))
+    std::iter::once(Ok(listener)).chain((0..count).map(|_| udp_socket(address))).collect()
 }
 
-fn udp_socket(address: SocketAddr) -> std::io::Result<UdpSocket> {
+fn udp_socket(address: SocketAddr) -> std::io::Result<Socket> {
     let socket = socket(address, Type::DGRAM)?;
     socket.set_reuse_port(true)?;
     socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
     socket.bind(&address.into())?;
-    UdpSocket::from_std(socket.into())
+    Ok(socket)
 }
 
 fn socket(address: SocketAddr, kind: Type) -> std::io::Result<Socket> {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use proto::ranges::Cidr;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::upstream::{OwnServers, Upstreams};
 use super::zone::Zone;
@@ -20,6 +21,7 @@ pub(super) struct ServerState {
     pub(super) clients: Vec<Cidr>,
     pub(super) own: SocketAddr,
     pub(super) own_servers: watch::Receiver<Arc<OwnServers>>,
+    pub(super) handed_over: CancellationToken,
 }
 
 impl ServerState {

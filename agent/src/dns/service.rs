@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use hickory_proto::rr::Name;
-use proto::endpoint::{Endpoint, EndpointState, NamedPort};
+use proto::endpoint::{Endpoint, EndpointState, NamedPort, ServiceEndpoints};
 use proto::id::ServiceKey;
-use proto::spec::Protocol;
+use proto::spec::{EndpointMode, Protocol};
 
 use super::names::{Names, slot_number};
 
@@ -30,6 +30,16 @@ pub struct Service {
     near: Vec<IpAddr>,
     far: Vec<IpAddr>,
     states: HashMap<IpAddr, EndpointState>,
+    /// The service address, if the name resolves to that instead of the endpoints.
+    vip: Option<Addresses>,
+    /// Indexes into the zone's networks.
+    pub(super) networks: Vec<usize>,
+    /// Its tasks must not resolve outside names.
+    pub(super) is_internal: bool,
+    /// An update is replacing a task of it on this node, so clients should wait longer for an endpoint.
+    pub is_changing: bool,
+    /// Tasks that run but are not ready: on this node, and on others.
+    unready: [Vec<IpAddr>; 2],
 }
 
 /// A subset of a service's tasks.
@@ -95,8 +105,35 @@ pub enum NameMeaning<'a> {
 // === impl Service ===
 
 impl Service {
-    pub(super) fn new(key: &ServiceKey, ports: Vec<NamedPort>) -> Service {
-        Service { project: key.project.as_str().as_bytes().into(), ports, ..Service::default() }
+    pub(super) fn new(key: &ServiceKey, from: &ServiceEndpoints) -> Service {
+        let vip = from.network.address.filter(|_| from.network.mode == EndpointMode::Vip);
+        Service {
+            project: key.project.as_str().as_bytes().into(),
+            ports: from.ports.clone(),
+            vip: vip.map(|address| Addresses { v4: vec![address], v6: Vec::new() }),
+            is_internal: from.network.internal,
+            ..Service::default()
+        }
+    }
+
+    pub(super) fn shares_network(&self, other: &Service) -> bool {
+        self.networks.iter().any(|network| other.networks.contains(network))
+    }
+
+    /// Stops sending new connections to a local endpoint. DNS still lists it.
+    pub(super) fn pause(&mut self, address: IpAddr) {
+        self.near.retain(|target| *target != address);
+    }
+
+    /// Where the service address leads: to ready endpoints, or else to those that run. Local ones are preferred, because
+    /// containers of different nodes do not reach each other.
+    pub fn backends(&self) -> Vec<Ipv4Addr> {
+        let preferred = [&self.near, &self.far, &self.unready[0], &self.unready[1]].into_iter().find(|a| !a.is_empty());
+        preferred
+            .into_iter()
+            .flatten()
+            .filter_map(|ip| if let IpAddr::V4(v4) = ip { Some(*v4) } else { None })
+            .collect()
     }
 
     /// Adds a task. Must be called in slot order. `is_near`: the task runs on this node.
@@ -118,6 +155,9 @@ impl Service {
             self.ready.add(slot, &endpoint.addresses);
             let targets = if is_near { &mut self.near } else { &mut self.far };
             targets.extend(endpoint.addresses.first());
+        }
+        if state == EndpointState::Running {
+            self.unready[usize::from(!is_near)].extend(endpoint.addresses.first());
         }
         if matches!(state, EndpointState::Ready | EndpointState::Running) {
             self.running.add(slot, &endpoint.addresses);
@@ -147,7 +187,7 @@ impl Service {
     fn choice(&self, asker: Option<Asker<'_>>) -> Choice<'_> {
         match asker.filter(|asker| std::ptr::eq(asker.service, self)) {
             Some(own) => Choice { all: &self.running.addresses, first: Some(own.address) },
-            None => Choice { all: &self.answered().addresses, first: None },
+            None => Choice { all: self.vip.as_ref().unwrap_or(&self.answered().addresses), first: None },
         }
     }
 

@@ -41,6 +41,7 @@ pub(super) async fn serve(
         let accepted = tokio::select! {
             biased;
             () = stop.cancelled() => return,
+            () = shared.handed_over.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
         match accepted {

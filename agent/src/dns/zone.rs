@@ -1,13 +1,14 @@
 //! The cluster's DNS zone on this node: the endpoint table, overlaid with the node's view of its own tasks.
 //!
-//! Immutable and pure. Built by `resolver`; `answer` and `fast` look up names, the forwarder ready addresses.
+//! Pure. Built for each plan; `answer` and `fast` look up names, the forwarder ready addresses.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use hickory_proto::rr::Name;
-use proto::endpoint::{Endpoint, EndpointState, EndpointTable, ServiceEndpoints};
+use proto::endpoint::{Endpoint, EndpointState, EndpointTable, OPEN_NETWORK, ServiceEndpoints};
 use proto::id::{NodeId, ServiceKey, ServiceName, TaskId};
+use serde::{Deserialize, Serialize};
 
 use super::names::{Names, decimal};
 use super::service::{Asker, NameMeaning, Service};
@@ -15,7 +16,7 @@ use super::soa::soa_bytes;
 use super::{SERVICE_LABEL, ZONE_LABELS};
 
 /// The locally observed state of one of this node's tasks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnEndpoint {
     pub state: EndpointState,
     pub incarnation: u32,
@@ -24,7 +25,7 @@ pub struct OwnEndpoint {
 }
 
 /// The locally observed state of this node's tasks, which may be newer than the endpoint table.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct OwnView {
     pub endpoints: BTreeMap<TaskId, OwnEndpoint>,
     /// Stopped tasks. Left out of DNS even if the endpoint table still lists them.
@@ -37,6 +38,12 @@ pub struct Zone {
     services: Vec<Service>,
     projects: HashMap<Box<[u8]>, Names>,
     holders: HashMap<IpAddr, Holder>,
+    /// The service of each task's address, which decides what that client may resolve.
+    clients: HashMap<IpAddr, usize>,
+    /// For each network that several projects share, the names on it.
+    networks: Vec<Option<NetworkNames>>,
+    /// The service and the reverse name of each service address.
+    service_names: HashMap<IpAddr, (usize, Name)>,
     serial: u32,
     soa_wire: Vec<u8>,
 }
@@ -45,8 +52,14 @@ pub struct Zone {
 #[derive(Debug)]
 struct Holder {
     task: TaskId,
-    service: usize,
     slot_name: Name,
+}
+
+#[derive(Debug, Default)]
+struct NetworkNames {
+    services: Names,
+    /// By `PROJECT-SERVICE`, the start of a container's name.
+    containers: Names,
 }
 
 // === impl Zone ===
@@ -68,8 +81,7 @@ impl Zone {
         }
         for (at, (key, endpoints)) in table.services.iter().enumerate().filter(|(_, (_, e))| !e.links.is_empty()) {
             let target = |service: &ServiceName| {
-                let key = ServiceKey { project: key.project.clone(), service: service.clone() };
-                zone.projects.get(key.project.as_str().as_bytes())?.get(&key.service.in_dns())
+                zone.index_of(&ServiceKey { project: key.project.clone(), service: service.clone() })
             };
             let mut links = Names::default();
             for (name, service) in &endpoints.links {
@@ -77,7 +89,48 @@ impl Zone {
             }
             zone.services[at].links = links;
         }
+        zone.join_networks(table);
         zone
+    }
+
+    fn join_networks(&mut self, table: &EndpointTable) {
+        let mut members: BTreeMap<&str, Vec<(usize, &ServiceKey, &ServiceEndpoints)>> = BTreeMap::new();
+        for (at, (key, service)) in table.services.iter().enumerate() {
+            service.network.names().for_each(|network| members.entry(network).or_default().push((at, key, service)));
+        }
+        for (network, members) in members {
+            members.iter().for_each(|(at, ..)| self.services[*at].networks.push(self.networks.len()));
+            let is_shared = network != OPEN_NETWORK && members.iter().any(|m| m.1.project != members[0].1.project);
+            self.networks.push(is_shared.then(|| {
+                let mut names = NetworkNames::default();
+                for (at, key, _) in &members {
+                    names.services.insert(&key.service.in_dns(), *at);
+                    names.containers.insert(&format!("{}-{}", key.project, key.service.in_dns()), *at);
+                }
+                for (at, _, service) in &members {
+                    service.network.aliases[network].iter().for_each(|alias| names.services.insert(alias, *at));
+                }
+                names
+            }));
+        }
+    }
+
+    /// Registers a task of this node as a client. The endpoint table may not list it yet, or not any more.
+    pub fn add_local(&mut self, key: &ServiceKey, address: Ipv4Addr, is_changing: bool) {
+        let Some(at) = self.index_of(key) else { return };
+        self.clients.insert(address.into(), at);
+        self.services[at].is_changing |= is_changing;
+    }
+
+    /// Stops sending new connections to the local task at this address.
+    pub fn pause(&mut self, address: IpAddr) {
+        if let Some(at) = self.clients.get(&address) {
+            self.services[*at].pause(address);
+        }
+    }
+
+    fn index_of(&self, key: &ServiceKey) -> Option<usize> {
+        self.projects.get(key.project.as_str().as_bytes())?.get(&key.service.in_dns())
     }
 
     fn names_of(&mut self, key: &ServiceKey) -> &mut Names {
@@ -95,10 +148,13 @@ impl Zone {
         let mut members: Vec<(&Endpoint, EndpointState)> =
             from.endpoints.iter().filter_map(|e| state_of(e, node, own).map(|state| (e, state))).collect();
         members.sort_by_key(|(endpoint, _)| (endpoint.slot, endpoint.task));
-        let mut service = Service::new(key, from.ports.clone());
+        let mut service = Service::new(key, from);
+        self.service_names.extend(from.network.address.map(IpAddr::V4).zip(Some(at).zip(full_name(key, None))));
         for (endpoint, state) in members {
-            let Some(name) = slot_name(key, endpoint.slot.0) else { continue };
-            self.hold(at, endpoint, &name);
+            let Some(name) = full_name(key, Some(endpoint.slot.0)) else { continue };
+            if !from.network.borrowed {
+                self.hold(at, endpoint, &name);
+            }
             service.add(endpoint, state, name, endpoint.node == node);
         }
         service
@@ -107,11 +163,12 @@ impl Zone {
     /// Records the endpoint as the owner of its addresses. If two tasks claim an address, the newer task wins.
     fn hold(&mut self, service: usize, endpoint: &Endpoint, name: &Name) {
         for address in &endpoint.addresses {
-            let holder = Holder { task: endpoint.task, service, slot_name: name.clone() };
+            let holder = Holder { task: endpoint.task, slot_name: name.clone() };
             match self.holders.get(address) {
                 Some(other) if other.task > holder.task => {}
                 _ => {
                     self.holders.insert(*address, holder);
+                    self.clients.insert(*address, service);
                 }
             }
         }
@@ -128,16 +185,21 @@ impl Zone {
     }
 
     pub fn service(&self, key: &ServiceKey) -> Option<&Service> {
-        let at = self.projects.get(key.project.as_str().as_bytes())?.get(&key.service.in_dns())?;
-        self.services.get(at)
+        self.services.get(self.index_of(key)?)
     }
 
     /// Looks up a name, given as lowercase labels. Short names are relative to the project of `client`.
     pub fn find(&self, labels: &[&[u8]], client: Option<IpAddr>) -> NameMeaning<'_> {
-        let asker = client.and_then(|address| {
-            let holder = self.holders.get(&address)?;
-            Some(Asker { address, service: self.services.get(holder.service)? })
-        });
+        let asker =
+            client.and_then(|address| Some(Asker { address, service: &self.services[*self.clients.get(&address)?] }));
+        match self.find_for(labels, asker) {
+            // A forwarded query would carry data out of an internal network.
+            NameMeaning::Outside if asker.is_some_and(|asker| asker.service.is_internal) => NameMeaning::Nothing,
+            found => found,
+        }
+    }
+
+    fn find_for(&self, labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {
         match labels {
             [.., b"localhost"] => NameMeaning::Localhost,
             [inside @ .., a, b] if [*a, *b] == ZONE_LABELS => match inside {
@@ -146,8 +208,8 @@ impl Zone {
                 [full @ .., SERVICE_LABEL] => self.find_full(full, asker),
                 _ => NameMeaning::Nothing,
             },
-            [rest @ .., b"in-addr", b"arpa"] => self.find_reverse(reversed_v4(rest)),
-            [rest @ .., b"ip6", b"arpa"] => self.find_reverse(reversed_v6(rest)),
+            [rest @ .., b"in-addr", b"arpa"] => self.find_reverse(reversed_v4(rest), asker),
+            [rest @ .., b"ip6", b"arpa"] => self.find_reverse(reversed_v6(rest), asker),
             [] => NameMeaning::Outside,
             short => self.find_short(short, asker),
         }
@@ -177,27 +239,39 @@ impl Zone {
         }
     }
 
-    /// Looks up a name in a project. The querying service's `links` take precedence, as in Compose.
+    /// Looks up a name in a project, among the services that share a network with the client. For the client's own project
+    /// its `links` come first, as in Compose, and other projects' services on its networks last.
     fn find_in(&self, project: &[u8], labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {
         let Some(names) = self.projects.get(project) else { return NameMeaning::Nothing };
-        let links = asker.filter(|a| &*a.service.project == project).map(|a| &a.service.links);
-        for names in links.into_iter().chain([names]) {
-            if let Some((service, before)) = names.find(labels) {
-                let found = self.services.get(service).map(|s| s.find(&labels[..before], asker));
-                if let Some(found) = found.filter(|found| !matches!(found, NameMeaning::Nothing)) {
-                    return found;
-                }
-            }
-        }
-        match names.find_container(project, labels) {
-            Some((service, slot)) => self.services.get(service).map_or(NameMeaning::Nothing, |s| s.slot(slot)),
-            None => NameMeaning::Nothing,
-        }
+        let service = |names: &Names| {
+            let (at, before) = names.find(labels)?;
+            let found = self.visible(at, asker)?.find(&labels[..before], asker);
+            (!matches!(found, NameMeaning::Nothing)).then_some(found)
+        };
+        let container = |names: &Names| {
+            let (at, slot) = names.find_container(project, labels)?;
+            Some(self.visible(at, asker)?.slot(slot))
+        };
+        let own = asker.map(|asker| asker.service).filter(|service| &*service.project == project);
+        let mut shared = own.iter().flat_map(|own| &own.networks).filter_map(|at| self.networks[*at].as_ref());
+        own.and_then(|own| service(&own.links))
+            .or_else(|| service(names))
+            .or_else(|| container(names))
+            .or_else(|| shared.find_map(|on| service(&on.services).or_else(|| container(&on.containers))))
+            .unwrap_or(NameMeaning::Nothing)
     }
 
-    fn find_reverse(&self, address: Option<IpAddr>) -> NameMeaning<'_> {
-        match address.and_then(|a| self.holders.get(&a)) {
-            Some(holder) => NameMeaning::Reverse(&holder.slot_name),
+    /// A client that is no task, such as the host, sees every service.
+    fn visible(&self, at: usize, asker: Option<Asker<'_>>) -> Option<&Service> {
+        self.services.get(at).filter(|service| asker.is_none_or(|asker| asker.service.shares_network(service)))
+    }
+
+    fn find_reverse(&self, address: Option<IpAddr>, asker: Option<Asker<'_>>) -> NameMeaning<'_> {
+        let Some(address) = address else { return NameMeaning::Outside };
+        let of_task = || Some((self.clients.get(&address)?, &self.holders.get(&address)?.slot_name));
+        match self.service_names.get(&address).map(|(at, name)| (at, name)).or_else(of_task) {
+            Some((at, name)) if self.visible(*at, asker).is_some() => NameMeaning::Reverse(name),
+            Some(_) => NameMeaning::Nothing,
             None => NameMeaning::Outside,
         }
     }
@@ -217,10 +291,10 @@ fn state_of(endpoint: &Endpoint, node: NodeId, own: &OwnView) -> Option<Endpoint
     }
 }
 
-fn slot_name(key: &ServiceKey, slot: u32) -> Option<Name> {
-    let slot = slot.to_string();
+fn full_name(key: &ServiceKey, slot: Option<u32>) -> Option<Name> {
+    let slot = slot.map(|slot| slot.to_string());
     let service = key.service.in_dns();
-    let labels = std::iter::once(slot.as_bytes()).chain(service.split('.').map(str::as_bytes));
+    let labels = slot.iter().map(String::as_bytes).chain(service.split('.').map(str::as_bytes));
     let labels = labels.chain([key.project.as_str().as_bytes(), SERVICE_LABEL]).chain(ZONE_LABELS);
     Name::from_labels(labels).ok()
 }

@@ -1,45 +1,61 @@
-//! Which addresses have open connections through published ports.
+//! Whether a container still has clients, read from its own socket table.
 //!
-//! Counts only. The forwarder notes its connections here, the worker asks before it stops a task that drains.
+//! That counts every client alike: through a published port, a service address or the task's address.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Open connections by the endpoint's address.
-#[derive(Debug, Clone, Default)]
-pub struct Connections(Arc<Mutex<HashMap<IpAddr, usize>>>);
+// Socket states in /proc/net/tcp.
+const ESTABLISHED: &str = "01";
+const SYN_RECEIVED: &str = "03";
+const CLOSE_WAIT: &str = "08";
+const LISTEN: &str = "0A";
 
-/// One connection; it counts until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Open {
-    address: IpAddr,
-    all: Connections,
-}
+/// Addresses of draining tasks that still have clients. The worker asks before it stops one.
+#[derive(Debug, Clone, Default)]
+pub struct Connections(Arc<Mutex<BTreeSet<IpAddr>>>);
 
 impl Connections {
-    /// Counts a connection to `address` until the returned guard is dropped.
-    pub(crate) fn open(&self, address: IpAddr) -> Open {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(address).or_default() += 1;
-        Open { address, all: self.clone() }
+    pub fn replace(&self, connected: BTreeSet<IpAddr>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = connected;
     }
 
-    /// Whether any of `addresses` has an open connection.
     pub fn reach(&self, addresses: &[IpAddr]) -> bool {
-        let open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        addresses.iter().any(|address| open.contains_key(address))
+        let connected = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        addresses.iter().any(|address| connected.contains(address))
     }
 }
 
-impl Drop for Open {
-    fn drop(&mut self) {
-        let mut open = self.all.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let left = open.get(&self.address).map_or(0, |count| count - 1);
-        match left {
-            0 => open.remove(&self.address),
-            _ => open.insert(self.address, left),
+/// Whether another host is connected to a listening TCP port in the network namespace of this process.
+pub async fn has_clients(pid: i64) -> bool {
+    let look = move || lists_clients(&(socket_table(pid, "tcp") + &socket_table(pid, "tcp6")));
+    tokio::task::spawn_blocking(look).await.unwrap_or(false)
+}
+
+/// Whether a socket in the network namespace of this process takes UDP on all IPv6 addresses at `port`.
+pub(super) fn takes_udp6(pid: i64, port: u16) -> bool {
+    socket_table(pid, "udp6").contains(&format!(": {:032}:{port:04X} ", 0))
+}
+
+fn socket_table(pid: i64, protocol: &str) -> String {
+    std::fs::read_to_string(format!("/proc/{pid}/net/{protocol}")).unwrap_or_default()
+}
+
+fn lists_clients(table: &str) -> bool {
+    let sockets = table.lines().filter_map(|line| {
+        let mut columns = line.split_ascii_whitespace().skip(1);
+        Some((columns.next()?.split_once(':')?, columns.next()?.split_once(':')?.0, columns.next()?))
+    });
+    let (mut listening, mut connected) = (BTreeSet::new(), BTreeSet::new());
+    for ((address, port), peer, state) in sockets {
+        match state {
+            LISTEN => listening.insert(port),
+            ESTABLISHED | SYN_RECEIVED | CLOSE_WAIT if peer != address => connected.insert(port),
+            _ => false,
         };
     }
+    !listening.is_disjoint(&connected)
 }
 
 #[cfg(test)]
@@ -47,12 +63,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_reached_until_its_last_connection_ends() {
-        let (all, a, b) = (Connections::default(), IpAddr::from([10, 210, 1, 2]), IpAddr::from([10, 210, 1, 3]));
-        let (first, second) = (all.open(a), all.open(a));
-        drop(first);
-        assert!(all.reach(&[b, a]) && !all.reach(&[b]));
-        drop(second);
-        assert!(!all.reach(&[a, b]));
+    fn only_open_connections_from_others_to_a_listening_port_are_clients() {
+        let with = |socket| lists_clients(&format!("sl local rem st\n0: 00000000:0050 00000000:0000 0A\n1: {socket}"));
+        assert!(with("0200D20A:0050 0300D20A:9C40 01"));
+        assert!(with("0200D20A:0050 0300D20A:9C40 08"), "half closed, and waiting for its answer");
+        assert!(!with("0200D20A:0050 0300D20A:9C40 06"), "closed");
+        assert!(!with("0200D20A:9C40 0300D20A:1538 01"), "its own connection to a database");
+        assert!(!with("0100007F:0050 0100007F:9C40 01"), "from itself");
     }
 }

@@ -1,7 +1,16 @@
-//! The node's side of the network: published ports, and which ranges this host already uses.
+//! The node's network: service addresses and separation in the kernel, and published ports.
 //!
-//! Never makes a bridge or a route. Called by the agent's composition root.
+//! `ruleset` decides what the kernel should hold and `kernel` makes it so, through `nftables`, `routes` and `conntrack`.
+//! `namespace` sets up each container's side. The bridge itself is Docker's. `dataplane` runs all of this.
 
 pub mod connections;
+mod conntrack;
 pub mod forwarder;
-pub mod ranges;
+pub mod kernel;
+pub mod namespace;
+mod netlink;
+pub mod nftables;
+pub mod plan;
+mod routes;
+pub mod ruleset;
+pub mod sockets;

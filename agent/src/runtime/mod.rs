@@ -64,6 +64,8 @@ pub struct CreateRequest {
     pub name: String,
     /// Anonymous volumes, including those that the image declares: container path to Docker volume name.
     pub volumes: BTreeMap<String, String>,
+    /// For `network_mode: service:NAME`, the container whose network namespace is joined.
+    pub network_container: Option<String>,
 }
 
 /// One line or part of a container's output.

@@ -86,7 +86,11 @@ pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCr
         cmd: spec.command.clone(),
         env: Some(environment(spec)),
         labels: Some(labels(request)),
-        hostname: (spec.isolation.uts != Namespace::Host).then(|| hostname(assignment)),
+        hostname: match spec.isolation.borrows_network() {
+            true => spec.hostname.clone(),
+            false => Some(hostname(assignment)),
+        }
+        .filter(|_| spec.isolation.uts != Namespace::Host),
         domainname: spec.naming.domain.clone(),
         tty: spec.tty.then_some(true),
         open_stdin: spec.stdin_open.then_some(true),
@@ -94,10 +98,10 @@ pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCr
         working_dir: spec.working_dir.clone(),
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: Some(spec.stop_grace_ms.div_ceil(1000) as i64),
-        exposed_ports: Some(exposed_ports(assignment)),
+        exposed_ports: spec.isolation.network_of.is_none().then(|| exposed_ports(assignment)),
         healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }),
         host_config: Some(host_config(request, facts)?),
-        networking_config: (!spec.isolation.no_network).then(|| networking(request)),
+        networking_config: spec.isolation.is_on_bridge().then(|| networking(request)),
         ..ContainerCreateBody::default()
     })
 }
@@ -172,10 +176,9 @@ fn host_config(request: &CreateRequest, facts: &Facts) -> Result<HostConfig, Run
     let mut host = HostConfig {
         binds: (!binds.is_empty()).then_some(binds),
         mounts: Some(mounts),
-        network_mode: Some(match spec.isolation.no_network {
-            true => "none".to_owned(),
-            false => request.identity.network_name(),
-        }),
+        network_mode: Some(network_mode(request)?),
+        // Until the agent has redirected 127.0.0.11 in the new container, Docker's resolver there asks the node's.
+        dns: spec.isolation.is_on_bridge().then(|| vec![request.network.gateway.to_string()]),
         port_bindings: Some(port_bindings(&request.assignment)),
         restart_policy: Some(RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None }),
         auto_remove: Some(false),
@@ -193,6 +196,19 @@ fn host_config(request: &CreateRequest, facts: &Facts) -> Result<HostConfig, Run
     kernel::fill(&spec.kernel, &mut host);
     isolation::fill(&spec.isolation, &mut host);
     Ok(host)
+}
+
+fn network_mode(request: &CreateRequest) -> Result<String, RuntimeError> {
+    let isolation = &request.assignment.container.isolation;
+    match (&isolation.network_of, &request.network_container) {
+        (Some(_), Some(container)) => Ok(format!("container:{container}")),
+        (Some(owner), None) => Err(RuntimeError::NotFound {
+            what: format!("a running container of `{owner}`, whose network this service uses,"),
+        }),
+        (None, _) if isolation.no_network => Ok("none".to_owned()),
+        (None, _) if isolation.host_network => Ok("host".to_owned()),
+        (None, _) => Ok(request.identity.network_name()),
+    }
 }
 
 /// An `ExtraHosts` entry. Resolves `host-gateway` to our bridge's gateway; Docker would use its default bridge, which

@@ -1,38 +1,36 @@
-//! Combines the states of the worker, the port forwarder and the DNS server into the node's conditions.
+//! Combines what the worker, the data plane and the self-test report into the node's conditions.
 
-use proto::node::{ForwardStatus, NodeConditions};
+use proto::node::NodeConditions;
 use tokio::sync::watch;
 
+use crate::dataplane::protocol::DataplaneStatus;
+use crate::publish::publish;
 use crate::worker::View;
 
-/// Republishes `conditions` whenever an input changes, until an input channel closes.
+/// Publishes the conditions whenever a source changes, until all sources end.
 pub(crate) async fn keep(
     mut view: watch::Receiver<View>,
-    mut forwards: watch::Receiver<Vec<ForwardStatus>>,
-    [mut names_problem, mut firewall_problem]: [watch::Receiver<String>; 2],
+    mut dataplane: watch::Receiver<Option<DataplaneStatus>>,
+    mut firewall_problem: watch::Receiver<String>,
     conditions: watch::Sender<NodeConditions>,
 ) {
+    let first_of = |one: String, other: String| if one.is_empty() { other } else { one };
     loop {
-        let mut now = view.borrow_and_update().conditions.clone();
-        now.forwards.clone_from(&forwards.borrow_and_update());
-        let problem = names_problem.borrow_and_update().clone();
-        if now.engine_problem.is_empty() {
-            now.engine_problem = problem;
-        }
-        now.names_problem.clone_from(&firewall_problem.borrow_and_update());
-        conditions.send_if_modified(|before| {
-            let changed = *before != now;
-            *before = now;
-            changed
-        });
-        let more = tokio::select! {
-            changed = view.changed() => changed,
-            changed = forwards.changed() => changed,
-            changed = names_problem.changed() => changed,
-            changed = firewall_problem.changed() => changed,
+        let of_worker = view.borrow_and_update().conditions.clone();
+        let status = dataplane.borrow_and_update().clone().unwrap_or_default();
+        let now = NodeConditions {
+            engine_problem: first_of(of_worker.engine_problem, status.failure),
+            network_problem: first_of(firewall_problem.borrow_and_update().clone(), status.warning),
+            network_repair: status.repair,
+            forwards: status.forwards,
+            ..of_worker
         };
-        if more.is_err() {
-            return;
+        publish(&conditions, now);
+        tokio::select! {
+            Ok(()) = view.changed() => {}
+            Ok(()) = dataplane.changed() => {}
+            Ok(()) = firewall_problem.changed() => {}
+            else => return,
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::steps::StepContext;
 use super::{Event, LIST_EVERY, WRITE_AFTER, Worker};
-use crate::engine::{Action, Step};
+use crate::engine::{Action, ContainerState, Step};
 use crate::runtime::{ContainerRuntime, Identity, LogQuery};
 
 /// Log lines included in the status of a failed container.
@@ -67,7 +67,16 @@ impl Worker {
         let task = assignment.task;
         self.cancels.insert(task, cancel.clone());
         let identity = identity(set);
-        let context = StepContext { identity, network: set.network, assignment, cancel };
+        let running = |task| {
+            self.observed.of_task(task).find_map(|c| match c.state {
+                ContainerState::Running { pid, .. } => Some((c.id.clone(), pid)),
+                _ => None,
+            })
+        };
+        let network_container = set.network_owner(&assignment).and_then(|owner| running(owner.task)).map(|(id, _)| id);
+        let replaced_pid = running(task).filter(|_| set.stops_for_successor(&assignment)).map(|(_, pid)| pid);
+        let context =
+            StepContext { identity, network: set.network, assignment, cancel, network_container, replaced_pid };
         let (runner, events) = (self.runner.clone(), self.events.clone());
         tracing::debug!(%task, ?step, "begins");
         let makes = matches!(step, Step::Fetch | Step::Prepare { .. } | Step::Start { .. });

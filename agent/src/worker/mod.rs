@@ -33,7 +33,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
+use crate::dataplane::gate::NetworkGate;
 use crate::dns::zone::{OwnEndpoint, OwnView};
+use crate::engine::ContainerState;
 use crate::engine::health::Sample;
 use crate::engine::{Container, Memory, Observed, Outcome, next_deadline, own_endpoints, strangers};
 use crate::files::Files;
@@ -70,6 +72,8 @@ pub struct View {
     pub engine: Option<EngineInfo>,
     /// Interface name of the node's bridge, once it is made.
     pub bridge: Option<String>,
+    /// Process ids of the tasks' running containers; `None` while Docker cannot be asked.
+    pub pids: Option<BTreeMap<TaskId, i64>>,
 }
 
 #[derive(Debug)]
@@ -82,8 +86,8 @@ pub struct Parts {
     /// The latest assignment set, already persisted.
     pub accepted: channel::Receiver<Option<Arc<AssignmentSet>>>,
     pub view: channel::Sender<View>,
-    /// Open connections through published ports, for draining.
     pub connections: Connections,
+    pub gate: NetworkGate,
     /// Ticked on each loop iteration.
     pub pulse: Watchdog,
     /// Ends the loop like `stop`, but the caller then stops the containers, and the next run restarts them.
@@ -182,8 +186,12 @@ impl Worker {
         wanted: channel::Sender<Option<(Identity, NodeNetwork)>>,
         events: mpsc::UnboundedSender<Event>,
     ) -> Worker {
-        let runner =
-            StepRunner::new(Arc::clone(&parts.runtime), Arc::clone(&parts.files), OwnImages::of(parts.ledger.dir()));
+        let runner = StepRunner::new(
+            Arc::clone(&parts.runtime),
+            Arc::clone(&parts.files),
+            OwnImages::of(parts.ledger.dir()),
+            parts.gate.clone(),
+        );
         let probes = probes::Probes::new(Arc::clone(&parts.runtime), events.clone());
         Worker {
             parts,
@@ -402,12 +410,7 @@ impl Worker {
     /// Publishes the `View` if it changed.
     fn publish(&mut self) {
         let Some(set) = self.set.clone() else { return };
-        let view = self.view(&set);
-        self.parts.view.send_if_modified(|now| {
-            let changed = *now != view;
-            *now = view;
-            changed
-        });
+        crate::publish::publish(&self.parts.view, self.view(&set));
     }
 
     fn view(&self, set: &AssignmentSet) -> View {
@@ -424,18 +427,21 @@ impl Worker {
         });
         let strangers: Vec<Stranger> =
             if self.observed.is_complete() { strangers(set, &self.observed) } else { Vec::new() };
+        let pid =
+            |c: &Container| if let ContainerState::Running { pid, .. } = c.state { Some((c.task, pid)) } else { None };
         View {
             own: OwnView { endpoints: endpoints.collect(), stopped },
             containers: containers.collect(),
             conditions: NodeConditions {
                 engine_problem: self.engine_problem.clone(),
-                forwards: Vec::new(),
+
                 strangers,
                 removed_volumes: self.memory.removed_volumes(),
-                names_problem: String::new(),
+                ..NodeConditions::default()
             },
             engine: self.engine.clone(),
             bridge: self.bridge.clone(),
+            pids: self.observed.is_complete().then(|| self.observed.containers().filter_map(pid).collect()),
         }
     }
 

@@ -1,10 +1,11 @@
 //! One prober for each running container that has a check.
 
-use proto::assignment::{AssignmentSet, Desired};
+use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::id::TaskId;
 use proto::revision::Time;
 use proto::task_state::Phase;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -40,7 +41,7 @@ impl Probes {
                 let target = Target {
                     check: check.clone(),
                     container: task.status.container_id.clone(),
-                    address: assignment.addresses.first().copied(),
+                    address: probed_address(set, assignment),
                     passed: task.history.ever_passed,
                     age_ms: task.started.map_or(0, |started| now.since_ms(started)),
                 };
@@ -72,4 +73,11 @@ impl Drop for Probes {
 
 fn is_asked(task: &TaskMemory) -> bool {
     task.status.phase == Phase::Running && task.condemned.is_none() && !task.suspect
+}
+
+fn probed_address(set: &AssignmentSet, task: &Assignment) -> Option<IpAddr> {
+    if task.container.isolation.host_network {
+        return Some(Ipv4Addr::LOCALHOST.into());
+    }
+    set.network_owner(task).unwrap_or(task).addresses.first().copied()
 }

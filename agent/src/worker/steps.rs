@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::trouble::trouble;
+use crate::dataplane::gate::NetworkGate;
 use crate::engine::health::ImageCheck;
 use crate::engine::observed::VolumesByPath;
 use crate::engine::{Container, Outcome, Step, Trouble};
@@ -39,6 +40,7 @@ pub struct StepRunner {
     own: OwnImages,
     creates: Arc<Semaphore>,
     pulls: Arc<Semaphore>,
+    gate: NetworkGate,
 }
 
 /// The task and node that a step acts on.
@@ -49,6 +51,10 @@ pub struct StepContext {
     pub assignment: Assignment,
     /// Aborts work that is safe to abandon, such as a pull.
     pub cancel: CancellationToken,
+    /// For `network_mode: service:NAME`, the running container of that service.
+    pub network_container: Option<String>,
+    /// The task's process, if it stops to make way for its successor.
+    pub replaced_pid: Option<i64>,
 }
 
 /// How a step ended early.
@@ -64,9 +70,9 @@ impl From<RuntimeError> for StepError {
 }
 
 impl StepRunner {
-    pub fn new(runtime: Arc<dyn ContainerRuntime>, files: Arc<Files>, own: OwnImages) -> StepRunner {
+    pub fn new(runtime: Arc<dyn ContainerRuntime>, files: Arc<Files>, own: OwnImages, gate: NetworkGate) -> StepRunner {
         let creates = Arc::new(Semaphore::new(CREATES_AT_ONCE));
-        StepRunner { runtime, files, own, creates, pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)) }
+        StepRunner { runtime, files, own, gate, creates, pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)) }
     }
 
     pub async fn perform(&self, step: &Step, context: &StepContext) -> (Outcome, ContainerLook) {
@@ -76,6 +82,9 @@ impl StepRunner {
             Step::Start { container } => self.start(container, context).await,
             Step::PostStart { container } => self.post_start(container, context).await,
             Step::Stop { container, grace_ms } => {
+                if let Some(pid) = context.replaced_pid {
+                    self.gate.before_replacement(&context.assignment, pid).await;
+                }
                 let before = &context.assignment.container.hooks.pre_stop;
                 let left_ms = hooks::pre_stop(&*self.runtime, container, before, *grace_ms).await;
                 self.stop(container, left_ms).await
@@ -155,6 +164,7 @@ impl StepRunner {
                 identity: context.identity.clone(),
                 assignment: context.assignment.clone(),
                 network: context.network,
+                network_container: context.network_container.clone(),
                 resolv_conf: placed.resolv_conf.clone(),
                 files: placed.files.clone(),
                 name: name.clone(),
@@ -247,6 +257,8 @@ impl StepRunner {
     async fn start(&self, container: &str, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
         paths(context).await?;
         self.files(context).await?;
+        let rules = context.cancel.run_until_cancelled(self.gate.before_start(&context.assignment)).await;
+        rules.ok_or(StepError::Cancelled)?.map_err(|why| StepError::Trouble(Trouble::Fetch(why)))?;
         let _permit = tokio::select! {
             permit = self.creates.acquire() => permit,
             () = context.cancel.cancelled() => return Err(StepError::Cancelled),

@@ -239,6 +239,7 @@ impl Node {
             accepted: accepted_seen,
             view,
             connections: connections.clone(),
+            gate: Default::default(),
             pulse: Watchdog::default(),
             halt: CancellationToken::new(),
         };
@@ -472,14 +473,14 @@ async fn a_task_that_drains_waits_for_its_clients() {
     node.assign(tasks.clone());
     node.until(1, running).await;
     node.until(2, running).await;
-    let client = node.connections.open([10, 210, 1, 11].into());
+    node.connections.replace([[10, 210, 1, 11].into()].into());
     tasks.iter_mut().for_each(|task| task.desired = Desired::Stop);
     node.assign(tasks);
     let took = node.until(2, |s| s.phase == Phase::Stopped).await;
     assert!((2_000..2_200).contains(&took), "nobody is connected to it: {took} ms");
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(node.bench.with(|s| !s.calls.iter().any(|call| call == "stop c1")), "a client is");
-    drop(client);
+    node.connections.replace([].into());
     let took = node.until(1, |s| s.phase == Phase::Stopped).await;
     assert!(took < 300, "the last one has left: {took} ms");
 }

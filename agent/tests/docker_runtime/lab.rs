@@ -134,6 +134,7 @@ impl Lab {
         CreateRequest {
             identity: self.identity.clone(),
             network: self.network,
+            network_container: None,
             resolv_conf: self.dir.path().join("resolv.conf"),
             files: BTreeMap::new(),
             name: format!("wherry-runtime-test-{}-{slot}", self.identity.cluster),

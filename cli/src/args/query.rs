@@ -120,7 +120,7 @@ pub struct DescribeArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = WHY_HELP)]
 pub struct WhyArgs {
-    /// A service, a slot, a project or a node; in front of it its kind, where two have one name
+    /// A service, slot, project or node, with its kind in front if the name is ambiguous; or two services
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = NameKind::Anything)]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -129,15 +129,14 @@ pub struct WhyArgs {
 
 impl WhyArgs {
     /// Splits the positional arguments into the optional kind and the name.
-    pub fn asked(&self) -> Result<(Option<WhyKind>, &str), Failure> {
+    pub fn asked(&self) -> Result<(Option<WhyKind<'_>>, &str), Failure> {
         match self.words.as_slice() {
             [name] => Ok((None, name)),
             [kind, name] => match kind.as_str() {
                 "service" | "svc" | "task" => Ok((Some(WhyKind::Service), name)),
                 "project" | "proj" => Ok((Some(WhyKind::Project), name)),
                 "node" | "no" => Ok((Some(WhyKind::Node), name)),
-                other => Err(Failure::usage(format!("`{other}` is not a kind that `ctl why` explains"))
-                    .hint("write service, project or node, or the name alone")),
+                caller => Ok((Some(WhyKind::Reach(caller)), name)),
             },
             _ => Err(Failure::usage("name one service, project or node")),
         }
@@ -146,11 +145,13 @@ impl WhyArgs {
 
 /// The kinds of object that `ctl why` explains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WhyKind {
+pub enum WhyKind<'a> {
     /// A service or a slot.
     Service,
     Project,
     Node,
+    /// Whether the service named here reaches the other.
+    Reach(&'a str),
 }
 
 #[derive(Debug, ClapArgs)]
@@ -282,6 +283,7 @@ const WHY_HELP: &str = "\
 EXAMPLES
   ctl why web                  the service as a whole
   ctl why shop/web.2           its second container
+  ctl why web db               whether web reaches db, and if not, why
   ctl why shop                 a project: what is not as wanted, by service
   ctl why node alpha           a node: how it is, what runs there, what cannot";
 

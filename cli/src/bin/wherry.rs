@@ -19,6 +19,7 @@ fn main() -> ExitCode {
     match role {
         Some(Role::Orchestrator) => orchestrator::program::main(words),
         Some(Role::Agent) => agent::program::main(words),
+        Some(Role::Dataplane) => agent::dataplane::program::main(words),
         Some(Role::Ctl) | None => cli::main(words),
     }
 }
@@ -27,6 +28,7 @@ enum Role {
     Ctl,
     Orchestrator,
     Agent,
+    Dataplane,
 }
 
 fn role(name: &str) -> Option<Role> {
@@ -34,6 +36,7 @@ fn role(name: &str) -> Option<Role> {
         "ctl" => Some(Role::Ctl),
         "orchestrator" => Some(Role::Orchestrator),
         "agent" => Some(Role::Agent),
+        "dataplane" => Some(Role::Dataplane),
         _ => None,
     }
 }

@@ -54,6 +54,7 @@ fn told(args: &HostArgs) -> AgentWords {
 
 async fn check(args: &HostArgs) -> Result<(), Failure> {
     checks::root("a host's agent", "run it with sudo, or as root")?;
+    checks::network()?;
     checks::docker(args.docker.as_deref().unwrap_or(checks::DOCKER_DEFAULT)).await
 }
 

@@ -148,6 +148,8 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
         page.state(&service.state);
         page.field("Reason", one_line(&service.reason));
         page.field("Image", &service.image);
+        page.field("Address", &service.address);
+        page.field("Networks", service.networks.join(", "));
         page.field(
             if service.global { "Nodes" } else { "Replicas" },
             format!("{} wanted, {} ready, {} current", service.replicas, service.ready, service.current),

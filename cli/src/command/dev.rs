@@ -61,6 +61,7 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
     // Report manifest errors before creating anything.
     let loaded = manifest(session, args)?;
     root()?;
+    checks::network()?;
     if args.upgrade {
         upgrade(session, &home, &config).await?;
     }

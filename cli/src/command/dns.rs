@@ -123,6 +123,7 @@ fn dotted(text: &str) -> String {
 fn is_short(labels: &[&str]) -> bool {
     match labels {
         [_] => true,
+        ["tasks", _] => true,
         [slot, _] => !slot.is_empty() && slot.chars().all(|c| c.is_ascii_digit()),
         [service, transport, _] => service.starts_with('_') && transport.starts_with('_'),
         _ => false,
@@ -157,7 +158,7 @@ fn timed_out() -> std::io::Error {
 
 fn unreachable(server: SocketAddr, problem: &str) -> Failure {
     Failure::new(Exit::Unreachable, format!("the resolver at {server} does not answer: {problem}"))
-        .hint("run this on that node, and check that its agent is running")
+        .hint("run this on that node, and check that wherry-dataplane is running")
 }
 
 async fn over_udp(server: SocketAddr, packet: &[u8], id: u16) -> std::io::Result<Message> {

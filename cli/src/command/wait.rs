@@ -133,14 +133,14 @@ pub async fn until(
         }
     };
     progress.clear(terminal);
-    latest.iter().for_each(|snapshot| say_names_problems(terminal, snapshot));
+    latest.iter().for_each(|snapshot| say_network_problems(terminal, snapshot));
     Ok(ended)
 }
 
 /// Reports nodes whose containers cannot reach DNS, since that may be the cause of other failures.
-fn say_names_problems(terminal: &mut Terminal, snapshot: &v1::Snapshot) {
+fn say_network_problems(terminal: &mut Terminal, snapshot: &v1::Snapshot) {
     for node in &snapshot.nodes {
-        let problem = node.conditions.as_ref().map_or("", |conditions| conditions.names_problem.as_str());
+        let problem = node.conditions.as_ref().map_or("", |conditions| conditions.network_problem.as_str());
         if !problem.is_empty() {
             let host = node.info.as_ref().map_or("", |info| info.hostname.as_str());
             terminal.notes([format!("{host}: {problem}")]);

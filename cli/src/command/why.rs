@@ -22,8 +22,15 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
     let (thing, others) = meant(kind, name, &scope, &snapshot)?;
-    let why = client.why(question(&thing)).await?;
-    show(session, &thing, &why)?;
+    let (mut request, mut title) = (question(&thing), thing.to_string());
+    if let Some(WhyKind::Reach(caller)) = kind {
+        // The first word may as well be a mistyped kind.
+        let hint = "write two services, or service, project or node before a name";
+        let caller = name::find(caller, &scope, &snapshot).map_err(|f| Failure::usage(f.message).hint(hint))?;
+        title = format!("{caller} -> {title}");
+        request.reaches = request.service.replace(caller.key);
+    }
+    show(session, &title, &client.why(request).await?)?;
     let ctl = session.ctl();
     for other in others {
         session.terminal.say(&format!("\nnote: there is a {other} too: {ctl} why {other}"));
@@ -34,14 +41,14 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
 }
 
 fn meant(
-    kind: Option<WhyKind>,
+    kind: Option<WhyKind<'_>>,
     name: &str,
     scope: &Scope,
     snapshot: &v1::Snapshot,
 ) -> Result<(Thing, Vec<Thing>), Failure> {
     let thing = match kind {
         None => return Thing::any(name, scope, snapshot),
-        Some(WhyKind::Service) => Thing::Service(name::find(name, scope, snapshot)?),
+        Some(WhyKind::Service | WhyKind::Reach(_)) => Thing::Service(name::find(name, scope, snapshot)?),
         Some(WhyKind::Project) => Thing::project(name, snapshot)?,
         Some(WhyKind::Node) => Thing::node(name, snapshot)?,
     };
@@ -58,9 +65,9 @@ fn question(thing: &Thing) -> v1::WhyRequest {
     }
 }
 
-fn show(session: &mut Session, thing: &Thing, why: &v1::WhyResponse) -> Result<(), Failure> {
+fn show(session: &mut Session, title: &str, why: &v1::WhyResponse) -> Result<(), Failure> {
     let width = session.terminal.width.map(|width| width.saturating_sub(MARGIN));
-    session.terminal.line(&paint(BOLD, &thing.to_string()))?;
+    session.terminal.line(&paint(BOLD, title))?;
     for (head, text) in [("now", &why.now), ("cause", &why.cause), ("next", &why.next)] {
         let lines = if text.is_empty() { Vec::new() } else { wrap(&one_line(text), width) };
         for (number, line) in lines.iter().enumerate() {

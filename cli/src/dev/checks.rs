@@ -22,6 +22,11 @@ pub fn root(what: &str, hint: &str) -> Result<(), Failure> {
     Err(Failure::refused(format!("{what} needs root: {why}")).hint(hint))
 }
 
+/// The host can load the network's rules. Checked before a running agent of an earlier version is stopped.
+pub fn network() -> Result<(), Failure> {
+    agent::network::kernel::check_host().map_err(Failure::refused)
+}
+
 /// Checks that Docker responds on a local unix socket.
 pub async fn docker(endpoint: &str) -> Result<(), Failure> {
     let Some(path) = endpoint.strip_prefix("unix://") else {

@@ -8,3 +8,6 @@ pub mod cluster;
 pub mod daemon;
 pub mod home;
 pub mod turn;
+
+/// A dev cluster's agent starts its data plane from ctl's own file.
+pub use agent::dataplane::program as dataplane;

@@ -57,6 +57,8 @@ pub struct Service {
     uid: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     rollout: Option<Rollout>,
+    pub address: Option<String>,
+    pub networks: Vec<String>,
 }
 
 /// A service's most recent rollout.
@@ -278,6 +280,8 @@ impl From<&v1::Service> for Service {
             current: s.current,
             generation: s.generation,
             image: s.image.clone(),
+            address: Some(s.address.clone()).filter(|address| !address.is_empty()),
+            networks: s.networks.clone(),
             ports: s.ports.iter().map(Port::from).collect(),
             reason: s.reason.clone(),
             labels: s.labels.clone().into_iter().collect(),

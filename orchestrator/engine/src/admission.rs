@@ -3,7 +3,9 @@
 //! Never asks whether a node can hold it: that is placement's, and the answer of `ctl why`.
 
 pub mod labels;
+pub(crate) mod service_addresses;
 
+use proto::endpoint::OPEN_NETWORK;
 use proto::id::{ProjectName, ServiceName};
 use proto::limits::{REPLICAS_MAX, SERVICES_PER_PROJECT_MAX};
 use proto::spec::{MountSource, PortMode, PortSpec, ProjectSpec, Protocol, ServiceMode, ServiceSpec};
@@ -29,6 +31,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);
     ports(state, spec, &mut problems);
+    problems.extend(service_addresses::choose(state, spec).err());
     problems
 }
 
@@ -69,6 +72,7 @@ fn admit_service(
             problems.push(problem(&at("files"), &message, "apply the file again; the content is sent with it"));
         }
     }
+    admit_network(spec, name, service, problems);
     admit_placement(&at("deploy.placement"), service, problems);
     for (dependency, how) in &service.depends_on {
         if how.required && !spec.services.contains_key(dependency) {
@@ -76,6 +80,35 @@ fn admit_service(
             problems.push(problem(&at("depends_on"), &message, "name a service, or write `required: false`"));
         }
     }
+}
+
+fn admit_network(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, problems: &mut Vec<FieldProblem>) {
+    let mut networks = service.connectivity.iter().flat_map(|connectivity| connectivity.networks.values());
+    if networks.any(|on| matches!(on.name.as_deref(), Some("" | OPEN_NETWORK))) {
+        problems.push(problem(
+            &format!("services.{name}.networks"),
+            "a network's name is not valid",
+            "use letters and digits",
+        ));
+    }
+    let isolation = &service.container.isolation;
+    let at = format!("services.{name}.network_mode");
+    if u8::from(isolation.no_network) + u8::from(isolation.host_network) + u8::from(isolation.network_of.is_some()) > 1
+    {
+        problems.push(problem(&at, "several network modes are set", "keep one of them"));
+    }
+    let Some(named) = &isolation.network_of else { return };
+    let (fault, hint) = match spec.services.get(named) {
+        None => ("is not a service of this project", "name one that is"),
+        Some(owner) if !owner.container.isolation.is_on_bridge() => {
+            ("has a `network_mode` itself", "write the same `network_mode` for both")
+        }
+        Some(owner) if owner.mode == ServiceMode::Replicated && owner.replicas > 1 => {
+            ("must have one replica", "scale it to 1, or use `mode: global` for both")
+        }
+        Some(_) => return,
+    };
+    problems.push(problem(&at, &format!("`{name}` uses the network of `{named}`, which {fault}"), hint));
 }
 
 fn admit_placement(at: &str, service: &ServiceSpec, problems: &mut Vec<FieldProblem>) {

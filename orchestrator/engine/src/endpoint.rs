@@ -1,16 +1,24 @@
 //! Projection: what discovery may answer.
 
 use proto::assignment::Desired;
-use proto::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints};
+use proto::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
+use proto::id::ServiceKey;
+use proto::spec::EndpointMode;
 use proto::task_state::Phase;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use super::model::{Service, Task};
+use super::networks;
 use super::state::State;
+
+/// Failures in a row after which clients of a service address are refused, instead of waiting for the next start.
+const CRASH_LOOP_FAILURES: u32 = 3;
 
 /// Every service with its endpoints; a service without any is in it too, because its name exists.
 pub fn endpoints(state: &State) -> EndpointTable {
     let mut services = BTreeMap::new();
+    let internal = networks::internal(state);
     for service in state.services() {
         let serves = |t: &Task| t.desired == Desired::Run && t.status.is_ready() && is_heard(state, t);
         let is_served = state.tasks_of(&service.key).any(|t| serves(t));
@@ -22,10 +30,44 @@ pub fn endpoints(state: &State) -> EndpointTable {
                 endpoints,
                 aliases: aliases(service),
                 links: service.spec.links.clone(),
+                network: network(state, service, &internal),
             },
         );
     }
-    EndpointTable { epoch: state.epoch(), revision: state.revision(), services }
+    EndpointTable {
+        epoch: state.epoch(),
+        revision: state.revision(),
+        services,
+        ranges: state.ranges().and_then(|r| r.nets()),
+    }
+}
+
+fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> ServiceNetwork {
+    let isolation = &service.spec.container.isolation;
+    let will_run =
+        |t: &Task| !t.is_complete() && !service.gave_up(t) && t.status.failures_in_a_row < CRASH_LOOP_FAILURES;
+    let connectivity = service.spec.connectivity.as_ref().filter(|_| !isolation.host_network);
+    ServiceNetwork {
+        address: service.address,
+        mode: connectivity.map_or(EndpointMode::Dnsrr, |connectivity| connectivity.endpoint_mode),
+        aliases: networks::of(state, service),
+        internal: networks::is_internal(service, internal),
+        borrowed: isolation.borrows_network(),
+        expects_endpoint: state.tasks_of(&service.key).any(|task| task.is_wanted() && will_run(task)),
+    }
+}
+
+/// Where a task listens: with a `network_mode`, at its node's gateway or at another task's address.
+fn addresses(state: &State, task: &Task) -> Option<Vec<IpAddr>> {
+    let isolation = &task.container.isolation;
+    if isolation.host_network {
+        return Some(vec![state.node(task.node)?.network.gateway.into()]);
+    }
+    let Some(service) = isolation.network_of.clone() else { return Some(task.addresses.clone()) };
+    let key = ServiceKey { project: task.service.project.clone(), service };
+    // While both are replaced, the old task is still in the namespace of the old owner.
+    let owners = state.tasks_of(&key).filter(|owner| owner.node == task.node);
+    owners.max_by_key(|owner| (owner.id < task.id, owner.id)).map(|owner| owner.addresses.clone())
 }
 
 fn is_heard(state: &State, task: &Task) -> bool {
@@ -41,6 +83,7 @@ fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
     if !is_heard || !is_reachable || task.status.phase == Phase::Stopped || task.desired == Desired::Prepare {
         return None;
     }
+    let addresses = addresses(state, task)?;
     let state = match task.desired {
         // Nobody takes over: it answers for as long as it can.
         Desired::Stop if task.drain_ms == 0 && !is_served && task.status.is_ready() => EndpointState::Ready,
@@ -53,15 +96,14 @@ fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
         task: task.id,
         slot: task.slot,
         node: task.node,
-        addresses: task.addresses.clone(),
+        addresses,
         state,
         incarnation: task.status.incarnation,
         sequence: task.status.sequence,
     })
 }
 
-/// Of all its networks: traffic between them is not separated, and neither are names. What its container and its host are
-/// called is asked for, too.
+/// The aliases on all its networks, its `container_name` and its `hostname`.
 fn aliases(service: &Service) -> BTreeSet<String> {
     let container = &service.spec.container;
     let own = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());

@@ -20,6 +20,7 @@ use super::words::{exit_words, span};
 mod global;
 pub mod node;
 pub mod project;
+pub mod reach;
 pub mod rollout;
 mod unplaced;
 mod why;

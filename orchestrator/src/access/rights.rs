@@ -166,6 +166,9 @@ fn log_targets(request: &v1::LogsRequest) -> About<'_> {
 /// A question about a node names no project and is denied to restricted callers: nodes run tasks of all projects.
 fn question(request: &v1::WhyRequest) -> About<'_> {
     match request.project.as_str() {
+        "" if let (Some(from), Some(to)) = (&request.service, &request.reaches) => {
+            About::Several(vec![&from.project, &to.project])
+        }
         "" => service(request.service.as_ref()),
         project => One(project),
     }

@@ -94,6 +94,12 @@ impl Api {
     pub(super) fn explain(&self, request: v1::WhyRequest) -> Result<v1::WhyResponse, Status> {
         let (state, wall) = (self.present(), self.clock.wall());
         let (what, answer) = match (request.project.as_str(), request.node.as_str()) {
+            ("", "") if request.reaches.is_some() => {
+                let from: ServiceKey = required("service", request.service).map_err(invalid)?;
+                let to: ServiceKey = required("reaches", request.reaches).map_err(invalid)?;
+                let missing = if state.service(&from).is_none() { &from } else { &to };
+                (format!("service `{missing}`"), explain::reach::why(&state, &from, &to))
+            }
             ("", "") => {
                 let key: ServiceKey = required("service", request.service).map_err(invalid)?;
                 let answer = explain::why(&state, &key, request.slot.map(Slot), wall);

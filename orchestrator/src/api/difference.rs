@@ -12,7 +12,7 @@ use crate::engine::model::Service;
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 33] = [
+const WORDS: [(&str, &str); 37] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -24,6 +24,10 @@ const WORDS: [(&str, &str); 33] = [
     ("reservations.cpu_millis", "deploy.resources.reservations.cpus"),
     ("reservations.memory_bytes", "deploy.resources.reservations.memory"),
     ("replicas", "deploy.replicas"),
+    ("connectivity.endpoint_mode", "deploy.endpoint_mode"),
+    ("connectivity.networks", "networks"),
+    ("container.isolation.host_network", "network_mode (host)"),
+    ("container.isolation.network_of", "network_mode (service)"),
     ("mode", "deploy.mode"),
     ("labels", "deploy.labels"),
     ("update.delay_ms", "deploy.update_config.delay"),

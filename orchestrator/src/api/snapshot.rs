@@ -71,6 +71,8 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         ready: counts.ready,
         current: counts.current,
         generation: service.generation,
+        address: service.address.map(|address| address.to_string()).unwrap_or_default(),
+        networks: explain::reach::names(state, service),
         ports: published_ports(state, service),
         reason: judged.reason,
         uid: service.uid.to_string(),

@@ -19,7 +19,7 @@ use tonic::{Status, Streaming};
 use super::delivery_state::DeliveryState;
 use super::{Inner, Line};
 use crate::access::{self, Caller};
-use crate::engine::{Command, NAMES_PROBLEMS, NODE_REMOVAL, Outcome, Rejection, assignments};
+use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, assignments};
 use crate::enrolment;
 use crate::leader::LeaseEvent;
 use crate::raft::{Applied, ProposeError};
@@ -266,8 +266,9 @@ impl Session {
 
     async fn take_conditions(&self, conditions: v1::NodeConditions) -> Result<(), String> {
         let mut conditions = NodeConditions::try_from(conditions).map_err(|e| e.to_string())?;
-        if self.door.state.borrow().version() < NAMES_PROBLEMS {
-            conditions.names_problem.clear();
+        if self.door.state.borrow().version() < NETWORK_CONDITIONS {
+            conditions.network_problem.clear();
+            conditions.network_repair.clear();
         }
         if self.propose(Command::ReportConditions { node: self.node, conditions }).await {
             Ok(())

@@ -75,6 +75,8 @@ mirror!(Isolation {
     cgroup: word_or_default,
     cgroup_parent: same,
     no_network: same,
+    host_network: same,
+    network_of: text_if,
     runtime: same,
     device_requests: list,
 });

@@ -4,14 +4,24 @@
 
 use std::collections::BTreeMap;
 
-use super::spec::links_from;
-use super::{ConvertError, hex_id, list_from, list_to, parsed_list, required, texts};
-use crate::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints};
+use super::spec::{aliases_from, aliases_to, links_from};
+use super::{ConvertError, hex_id, list_from, list_to, or_default, parsed_list, required, texts};
+use crate::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
 use crate::id::{ServiceKey, Slot, TaskId};
+use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
 use crate::v1;
 
 mirror!(NamedPort { name: same, port: port, protocol: word });
+mirror!(Ranges { containers: text, services: text });
+mirror!(ServiceNetwork {
+    address: text_if,
+    mode: word_or_default,
+    aliases: via(aliases_to, aliases_from),
+    internal: same,
+    borrowed: same,
+    expects_endpoint: same,
+});
 
 /// `Running` is sent as `Starting` plus a separate `running` flag, which older versions ignore.
 impl From<EndpointState> for v1::EndpointState {
@@ -41,7 +51,7 @@ fn state(w: &v1::Endpoint) -> Result<EndpointState, ConvertError> {
 impl From<&EndpointTable> for v1::EndpointTable {
     fn from(t: &EndpointTable) -> Self {
         let services = t.services.iter().map(v1::ServiceEndpoints::from).collect();
-        v1::EndpointTable { epoch: t.epoch.0, revision: t.revision.0, services }
+        v1::EndpointTable { epoch: t.epoch.0, revision: t.revision.0, services, ranges: to_wire!(message_if t.ranges) }
     }
 }
 
@@ -57,7 +67,8 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             }
             services.insert(key, endpoints);
         }
-        Ok(EndpointTable { epoch: Epoch(w.epoch), revision: Revision(w.revision), services })
+        let ranges = from_wire!(message_if "ranges", w.ranges);
+        Ok(EndpointTable { epoch: Epoch(w.epoch), revision: Revision(w.revision), services, ranges })
     }
 }
 
@@ -68,6 +79,7 @@ impl From<(&ServiceKey, &ServiceEndpoints)> for v1::ServiceEndpoints {
             ports: list_to(&s.ports),
             endpoints: list_to(&s.endpoints),
             aliases: texts(&s.aliases),
+            network: Some((&s.network).into()),
             links: s.links.iter().map(|(name, service)| (name.clone(), service.to_string())).collect(),
         }
     }
@@ -79,7 +91,8 @@ impl TryFrom<v1::ServiceEndpoints> for (ServiceKey, ServiceEndpoints) {
         let endpoints = list_from("endpoints", w.endpoints)?;
         let (ports, aliases) = (list_from("ports", w.ports)?, w.aliases.into_iter().collect());
         let links = links_from("links", w.links)?;
-        Ok((required("service", w.service)?, ServiceEndpoints { ports, endpoints, aliases, links }))
+        let network = or_default("network", w.network)?;
+        Ok((required("service", w.service)?, ServiceEndpoints { ports, endpoints, aliases, links, network }))
     }
 }
 

@@ -1,7 +1,7 @@
 //! `mirror!` generates both protobuf conversions for a struct whose field names match the message's.
 //!
 //! Each field names its conversion: `same`; `word` (an enum), `word_or_default`, `word_if`; `text` (parsed string),
-//! `text_if`, `texts`, `set`; `list` and `map` of messages; `message` (required); `part` (optional, omitted when
+//! `text_if`, `texts`, `set`; `list` and `map` of messages; `message_if` (optional), `message` (required); `part` (optional, omitted when
 //! default); `later` (optional, always sent); `strings`; `port`, `port_or_zero`; `digest`; `hex` (an id); `via(TO,
 //! FROM)` (custom functions). The `_if` forms are for `Option` fields.
 
@@ -54,6 +54,9 @@ macro_rules! to_wire {
     };
     (message $v:expr) => {
         Some($v.into())
+    };
+    (message_if $v:expr) => {
+        $v.as_ref().map(Into::into)
     };
     (later $v:expr) => {
         Some($v.into())
@@ -114,6 +117,9 @@ macro_rules! from_wire {
     };
     (message $name:expr, $w:expr) => {
         $crate::convert::required($name, $w)?
+    };
+    (message_if $name:expr, $w:expr) => {
+        $w.map(|message| $crate::convert::required($name, Some(message))).transpose()?
     };
     (later $name:expr, $w:expr) => {
         $crate::convert::or_default($name, $w)?

@@ -23,7 +23,8 @@ mirror!(NodeConditions {
     forwards: list,
     strangers: list,
     removed_volumes: same,
-    names_problem: same,
+    network_problem: same,
+    network_repair: same,
 });
 mirror!(ForwardStatus { service: message, port: message, bound: port_or_zero, problem: same });
 

@@ -9,13 +9,14 @@ use super::{ConvertError, parsed, port, required, texts};
 use crate::id::ServiceName;
 use crate::limits::DRAIN_DEFAULT_MS;
 use crate::spec::{
-    Constraint, ContainerSpec, Dependency, DependencyCondition, ExposedPort, FailureAction, HealthCheck, HealthSpec,
-    PlacementSpec, PortMode, PortRange, PortSpec, Probe, ProjectSpec, Protocol, Reservations, RestartPolicy,
-    ServiceMode, ServiceSpec, UpdateOrder, UpdateSpec, VolumeSpec,
+    Connectivity, Constraint, ContainerSpec, Dependency, DependencyCondition, EndpointMode, ExposedPort, FailureAction,
+    HealthCheck, HealthSpec, NetworkAttachment, PlacementSpec, PortMode, PortRange, PortSpec, Probe, ProjectSpec,
+    Protocol, Reservations, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdateSpec, VolumeSpec,
 };
 use crate::v1;
 
 enumeration!(Protocol { Tcp, Udp });
+enumeration!(EndpointMode { Vip, Dnsrr });
 enumeration!(PortMode { Ingress, Host });
 enumeration!(ServiceMode { Replicated, Global });
 enumeration!(UpdateOrder { StartFirst, StopFirst });
@@ -42,7 +43,10 @@ mirror!(ServiceSpec {
     drain_ms: via(drain_to, drain_from),
     drain_fixed: same,
     links: via(links_to, links_from),
+    connectivity: message_if,
 });
+mirror!(Connectivity { endpoint_mode: word_or_default, networks: map });
+mirror!(NetworkAttachment { name: same, external: same, internal: same, subnet: text_if, ipv4_address: text_if });
 mirror!(UpdateSpec {
     parallelism: same,
     delay_ms: same,
@@ -71,11 +75,11 @@ mirror!(VolumeSpec { docker_name: same, external: same, labels: same, driver: sa
 
 type Aliases = BTreeMap<String, BTreeSet<String>>;
 
-fn aliases_to(aliases: &Aliases) -> BTreeMap<String, v1::StringList> {
+pub(super) fn aliases_to(aliases: &Aliases) -> BTreeMap<String, v1::StringList> {
     aliases.iter().map(|(k, v)| (k.clone(), v1::StringList { items: texts(v) })).collect()
 }
 
-fn aliases_from(_: &str, wire: BTreeMap<String, v1::StringList>) -> Result<Aliases, ConvertError> {
+pub(super) fn aliases_from(_: &str, wire: BTreeMap<String, v1::StringList>) -> Result<Aliases, ConvertError> {
     Ok(wire.into_iter().map(|(k, v)| (k, v.items.into_iter().collect())).collect())
 }
 

@@ -156,6 +156,8 @@ fn container() -> ContainerSpec {
             cgroup: Namespace::Private,
             cgroup_parent: text("/apps"),
             no_network: true,
+            host_network: true,
+            network_of: "vpn".parse().ok(),
             runtime: text("runc"),
             device_requests: vec![DeviceRequest {
                 driver: text("nvidia"),
@@ -291,6 +293,20 @@ fn service() -> ServiceSpec {
         aliases: BTreeMap::from([("back".to_owned(), ["database".to_owned()].into())]),
         labels: BTreeMap::from([("team".to_owned(), "a".to_owned())]),
         drain_ms: 9,
+        connectivity: Some(Connectivity {
+            endpoint_mode: EndpointMode::Dnsrr,
+            networks: [(
+                "back".to_owned(),
+                NetworkAttachment {
+                    name: Some("proxy".to_owned()),
+                    external: true,
+                    internal: true,
+                    subnet: "10.211.7.0/24".parse().ok(),
+                    ipv4_address: Some([10, 211, 7, 2].into()),
+                },
+            )]
+            .into(),
+        }),
         drain_fixed: true,
         links: BTreeMap::from([("mysql".to_owned(), "db".parse().expect("name"))]),
     }
@@ -355,6 +371,14 @@ fn table() -> EndpointTable {
         sequence: 4,
     };
     let endpoints = ServiceEndpoints {
+        network: crate::endpoint::ServiceNetwork {
+            address: Some([10, 211, 0, 7].into()),
+            mode: EndpointMode::Dnsrr,
+            aliases: [("proxy".to_owned(), ["www".to_owned()].into())].into(),
+            internal: true,
+            borrowed: true,
+            expects_endpoint: true,
+        },
         aliases: BTreeSet::from(["www".to_owned()]),
         links: BTreeMap::from([("database".to_owned(), "db".parse().expect("name"))]),
         ports: vec![NamedPort { name: "dns".to_owned(), port: 53, protocol: Protocol::Udp }],
@@ -365,7 +389,12 @@ fn table() -> EndpointTable {
             endpoint(4, EndpointState::Running),
         ],
     };
-    EndpointTable { epoch: Epoch(5), revision: Revision(6), services: BTreeMap::from([(key(), endpoints)]) }
+    EndpointTable {
+        epoch: Epoch(5),
+        revision: Revision(6),
+        services: BTreeMap::from([(key(), endpoints)]),
+        ranges: crate::ranges::choose_range(&[], 16),
+    }
 }
 
 fn status() -> TaskStatus {
@@ -417,7 +446,8 @@ fn conditions() -> NodeConditions {
             running: true,
         }],
         removed_volumes: vec!["shop_old".to_owned()],
-        names_problem: "a firewall".to_owned(),
+        network_problem: "a firewall".to_owned(),
+        network_repair: "routes".to_owned(),
     }
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::is_default;
+use crate::id::ServiceName;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
@@ -53,6 +54,24 @@ pub struct Isolation {
     /// Devices that a driver of the engine chooses and prepares: GPUs, and those of the Container Device Interface.
     #[serde(default, skip_serializing_if = "is_default")]
     pub device_requests: Vec<DeviceRequest>,
+    /// `network_mode: host`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_network: bool,
+    /// `network_mode: service:NAME`: the container joins the network namespace of that service's task on its node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network_of: Option<ServiceName>,
+}
+
+impl Isolation {
+    /// Whether the container has an interface and an address of its own on the node's bridge.
+    pub fn is_on_bridge(&self) -> bool {
+        !self.no_network && !self.borrows_network()
+    }
+
+    /// Whether the container uses the network namespace of the host or of another service.
+    pub fn borrows_network(&self) -> bool {
+        self.host_network || self.network_of.is_some()
+    }
 }
 
 /// A request to a Docker device driver, for example for GPUs.

@@ -12,9 +12,12 @@ const NAMES: u32 = 10;
 
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
 const ADDED: &[(&str, u32)] = &[
+    ("services.*.connectivity", 10),
     ("services.*.container.hooks", 10),
     ("services.*.container.image_digest", 10),
     ("services.*.container.isolation.device_requests", 10),
+    ("services.*.container.isolation.host_network", 10),
+    ("services.*.container.isolation.network_of", 10),
     ("services.*.container.mac_address", 10),
     ("services.*.container.mounts.selinux", 10),
     ("services.*.container.mounts.source.image", 10),
@@ -117,6 +120,7 @@ mod tests {
         let written = written().to_string();
         let sources = [
             include_str!("../spec.rs"),
+            include_str!("connectivity.rs"),
             include_str!("container.rs"),
             include_str!("hooks.rs"),
             include_str!("isolation.rs"),

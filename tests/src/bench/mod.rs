@@ -8,6 +8,7 @@ pub mod engine;
 pub mod idle;
 pub mod log;
 pub mod names;
+pub mod network;
 pub mod replicas;
 pub mod report;
 pub mod restart;

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use tests::bench::report::Report;
-use tests::bench::{doors, engine, idle, log, names, replicas, restart, writes};
+use tests::bench::{doors, engine, idle, log, names, network, replicas, restart, writes};
 
 /// What loads a server shares its processors, and is to cost little.
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 8] = ["engine", "log", "doors", "writes", "restart", "replicas", "names", "idle"];
-const USAGE: &str = "bench [PART...] [--idle-minutes N], PART one of engine log doors writes restart replicas names idle; all without one";
+const PARTS: [&str; 9] = ["engine", "log", "doors", "writes", "restart", "replicas", "names", "network", "idle"];
+const USAGE: &str = "bench [PART...] [--idle-minutes N], PART one of engine log doors writes restart replicas names network idle; all without one";
 
 fn main() -> ExitCode {
     // The other processes of the part `doors`.
@@ -88,6 +88,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "log" => return log::run(report, &directory()),
         "writes" => return writes::run(report, &directory()),
         "restart" => restart::run(report),
+        "network" => network::run(report),
         "replicas" => replicas::run(report),
         "names" => return names::run(report),
         _ => return idle::run(report, minutes),

@@ -4,12 +4,15 @@
 //! this machine, `wire` asks published ports and the resolver, `load` does so all the time, `private_engine` and `proxy` are an
 //! engine to break and what stands before it, `node` a host of several servers' cluster, `servers` lends PostgreSQL and others the
 //! names that people write, `figures` keeps what was measured.
+//! `host` is a whole host as `cluster init` makes it, `netns` runs clients and servers in any network namespace.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
 pub mod dev;
 pub mod engine;
 pub mod figures;
+pub mod host;
 pub mod load;
+pub mod netns;
 pub mod node;
 pub mod private_engine;
 pub mod proxy;
@@ -48,4 +51,10 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
 #[track_caller]
 pub fn until_true(what: &str, mut holds: impl FnMut() -> bool) {
     until(what, || holds().then_some(()));
+}
+
+/// A number from the environment for the long form of a test, or else the short form's.
+pub fn amount(variable: &str, short: u64) -> u64 {
+    let text = std::env::var(variable).ok();
+    text.map_or(short, |text| text.parse().unwrap_or_else(|e| panic!("{variable}={text}: {e}")))
 }

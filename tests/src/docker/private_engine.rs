@@ -5,15 +5,14 @@
 //! test failed: containers, the engine's processes, mounts, the namespace. Called by the torture tests.
 
 use std::fs::File;
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use super::netns::Netns;
 use super::{IMAGE, engine, until_true};
 
 /// How it differs from the usual.
@@ -62,7 +61,7 @@ impl PrivateEngine {
         sh(&["ip", "netns", "add", &private.name]);
         sh(&["ip", "-n", &private.name, "link", "set", "lo", "up"]);
         private.begin();
-        private.load_image();
+        private.load_image(IMAGE);
         private
     }
 
@@ -97,8 +96,9 @@ impl PrivateEngine {
         }
     }
 
-    fn load_image(&self) {
-        let mut save = Command::new("docker").args(["save", IMAGE]).stdout(Stdio::piped()).spawn().expect("docker");
+    /// Copies an image from the machine's engine.
+    pub fn load_image(&self, name: &str) {
+        let mut save = Command::new("docker").args(["save", name]).stdout(Stdio::piped()).spawn().expect("docker");
         let image = save.stdout.take().expect("it is piped");
         let loaded = Command::new("docker").args(["-H", &self.host(), "load", "-q"]).stdin(image).output();
         assert!(loaded.is_ok_and(|l| l.status.success()), "the private engine takes the image");
@@ -138,13 +138,7 @@ impl PrivateEngine {
     /// # Panics
     /// When that does.
     pub fn there<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
-        let namespace = File::open(format!("/run/netns/{}", self.name)).expect("it is there as long as the engine");
-        let work = || {
-            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).expect("root may");
-            act()
-        };
-        let done = std::thread::scope(|scope| scope.spawn(work).join());
-        done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        Netns::named(&self.name).enter(act)
     }
 
     /// What `docker ARGUMENTS` prints, asked of it.

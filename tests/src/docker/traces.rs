@@ -50,6 +50,9 @@ fn kernel(cluster: &str, gateway: &str) -> Vec<String> {
     let own = |line: &String| line.contains(&bridge);
     found.extend(lines("rule", "iptables-save", &[]).into_iter().filter(own));
     found.extend(routes(network).into_iter().filter(own));
+    found.extend(lines("nftables", "nft", &["list", "ruleset"]).into_iter().filter(own));
+    let rules = Command::new("ip").arg("rule").output().map(|o| o.stdout).unwrap_or_default();
+    found.extend(String::from_utf8_lossy(&rules).lines().map(|rule| format!("routing-rule {rule}")).filter(own));
     if !is_taken_by_another(&bridge, gateway) {
         found.extend(["/proc/net/udp", "/proc/net/tcp"].iter().flat_map(|table| listeners(table, gateway)));
     }

@@ -2,10 +2,8 @@
 //!
 //! Never retries by itself: what a test wants to hold without a gap must be asked without one.
 
-use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -13,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RData, RecordType};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
 
 use super::engine::wall_ns;
+use super::netns::Netns;
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -31,10 +29,19 @@ pub fn free_port() -> u16 {
 /// # Errors
 /// Why there is no answer.
 pub fn request(address: impl Into<SocketAddr>, method: &str, path: &str, form: &str) -> Result<(u16, String), String> {
-    let address = address.into();
+    request_within(address.into(), method, path, form, DEADLINE)
+}
+
+fn request_within(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    form: &str,
+    deadline: Duration,
+) -> Result<(u16, String), String> {
     let ask = || -> std::io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;
-        stream.set_read_timeout(Some(DEADLINE))?;
+        let mut stream = TcpStream::connect_timeout(&address, deadline)?;
+        stream.set_read_timeout(Some(deadline))?;
         let mut head = format!("{method} {path} HTTP/1.0\r\nHost: test\r\n");
         if !form.is_empty() {
             let length = form.len();
@@ -56,8 +63,13 @@ pub fn request(address: impl Into<SocketAddr>, method: &str, path: &str, form: &
 /// # Errors
 /// Why there is no such answer.
 pub fn get(address: impl Into<SocketAddr>, path: &str) -> Result<String, String> {
+    get_within(address, path, DEADLINE)
+}
+
+/// `get` by a client that waits as long as `deadline`.
+pub fn get_within(address: impl Into<SocketAddr>, path: &str, deadline: Duration) -> Result<String, String> {
     let address = address.into();
-    match request(address, "GET", path, "")? {
+    match request_within(address, "GET", path, "", deadline)? {
         (200, body) => Ok(body),
         (status, body) => Err(format!("{address}{path}: {status} {body:?}")),
     }
@@ -198,13 +210,7 @@ impl Probe {
 pub fn within<T: Send>(container: &str, act: impl FnOnce() -> T + Send) -> T {
     let process = super::engine::inspect(container)["State"]["Pid"].as_i64().filter(|pid| *pid > 0);
     let process = process.unwrap_or_else(|| panic!("{container} does not run"));
-    let network = File::open(format!("/proc/{process}/ns/net")).expect("it is there while the container runs");
-    let work = || {
-        move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).expect("root may");
-        act()
-    };
-    let done = std::thread::scope(|scope| scope.spawn(work).join());
-    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    Netns::of_process(process).enter(act)
 }
 
 /// One question, one answer.

@@ -74,6 +74,21 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn networks(&mut self) -> Done {
+        for (key, service) in endpoints(&self.state).services {
+            let network = service.network;
+            let address = network.address.map_or("no address".to_owned(), |address| address.to_string());
+            let (names, internal) =
+                (network.names().collect::<Vec<_>>().join(" "), if network.internal { ", internal" } else { "" });
+            self.say(format!("{key}: {address}, {:?}, on {names}{internal}", network.mode));
+        }
+        Ok(())
+    }
+
+    pub(super) fn reach(&mut self, from: &str, to: &str) -> Done {
+        self.explained(explain::reach::why(&self.state, &key(from)?.0, &key(to)?.0).ok_or("no such service")?)
+    }
+
     pub(super) fn why(&mut self, name: &str) -> Done {
         let (key, slot) = key(name)?;
         let answer = explain::why(&self.state, &key, slot, Wall(self.now.0)).ok_or("no such service")?;

@@ -23,6 +23,8 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "alias" => {
                 spec.aliases.entry("default".to_owned()).or_default().insert(value.to_owned());
             }
+            "network" => join(&mut spec, value)?,
+            "network-of" => container.isolation.network_of = Some(parse(value)?),
             "order" if value == "stop-first" => spec.update.order = Some(UpdateOrder::StopFirst),
             "parallelism" => spec.update.parallelism = parse(value)?,
             "delay" => spec.update.delay_ms = ms(value)?,
@@ -107,4 +109,22 @@ pub(super) fn port(value: &str, mode: PortMode) -> Result<PortSpec, String> {
     let (published, target) = value.split_once(':').ok_or("PUBLISHED:TARGET")?;
     let (published, target) = (parse(published)?, parse(target)?);
     Ok(PortSpec { among: None, name: None, target, published, host_ip: None, protocol: Protocol::Tcp, mode })
+}
+
+/// `KEY[,external][,internal][,SUBNET][,ADDRESS]`. A service without this option is one of the first release.
+fn join(spec: &mut ServiceSpec, text: &str) -> Result<(), String> {
+    let mut words = text.split(',');
+    let key = words.next().unwrap_or_default().to_owned();
+    spec.networks.insert(key.clone());
+    let networks = &mut spec.connectivity.get_or_insert_default().networks;
+    for word in words {
+        let on = networks.entry(key.clone()).or_default();
+        match word {
+            "external" => (on.external, on.name) = (true, Some(key.clone())),
+            "internal" => on.internal = true,
+            _ if word.contains('/') => on.subnet = Some(parse(word)?),
+            _ => on.ipv4_address = Some(parse(word)?),
+        }
+    }
+    Ok(())
 }

@@ -189,7 +189,12 @@ impl Agent {
     /// Names of some services as this node answers them.
     pub fn zone<'a>(&self, of: impl Iterator<Item = &'a ServiceKey>) -> Zone {
         let services = of.filter_map(|key| Some((key.clone(), self.table.services.get(key)?.clone()))).collect();
-        let table = EndpointTable { epoch: self.table.epoch, revision: self.table.revision, services };
+        let table = EndpointTable {
+            epoch: self.table.epoch,
+            revision: self.table.revision,
+            services,
+            ranges: self.table.ranges,
+        };
         Zone::new(&table, self.info.id, &self.own)
     }
 }
@@ -565,7 +570,8 @@ impl World {
             forwards: Vec::new(),
             strangers,
             removed_volumes: body.memory.removed_volumes(),
-            names_problem: String::new(),
+            network_problem: String::new(),
+            network_repair: String::new(),
         }
     }
 

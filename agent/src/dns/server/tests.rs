@@ -26,6 +26,7 @@ fn config(resolvers: &[SocketAddr]) -> DnsConfig {
         resolvers: Resolvers::Fixed(resolvers.to_vec()),
         clients: Vec::new(),
         own_servers: watch::channel(Arc::default()).1,
+        sockets: Sockets::default(),
     }
 }
 
@@ -309,6 +310,7 @@ async fn a_client_with_resolvers_of_its_own_asks_them_for_what_is_not_ours() {
 #[tokio::test]
 async fn strangers_are_not_served() {
     let shared = |clients: &[&str]| ServerState {
+        handed_over: CancellationToken::new(),
         zone: watch::channel(Arc::new(zone())).1,
         upstreams: Upstreams::new(Resolvers::Fixed(Vec::new())),
         connections: Mutex::default(),

@@ -7,9 +7,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
 use proto::id::ServiceKey;
-use proto::spec::{PortRange, PortSpec};
+use proto::spec::{PortRange, PortSpec, Protocol};
 use socket2::{Domain, Socket, Type};
-use tokio::net::{TcpListener, UdpSocket};
 
 const BACKLOG: i32 = 1_024;
 /// `SO_RCVBUF` of a published UDP port, subject to the kernel's limit.
@@ -17,30 +16,25 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// With port 0: attempts to find a port that is free for both IPv4 and IPv6.
 const ANY_PORT_ATTEMPTS: usize = 16;
 
-/// Listens on the first free port in `ports`, on `host_ip` or on all IPv4 and IPv6 addresses. Returns the port too.
-pub(super) fn tcp(host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Result<(Vec<TcpListener>, u16)> {
-    let (sockets, port) = first_free(host_ip, ports, |address| {
-        let socket = new(address, Type::STREAM)?;
-        // Connections of a previous listener that are still closing must not keep the port.
-        socket.set_reuse_address(true)?;
-        socket.bind(&address.into())?;
-        socket.listen(BACKLOG)?;
-        Ok(socket)
-    })?;
-    let listeners = sockets.into_iter().map(|s| TcpListener::from_std(s.into())).collect::<io::Result<_>>()?;
-    Ok((listeners, port))
+/// Binds the first free port of `ports`, on `host_ip` or else on all addresses of both families.
+pub(super) fn bind(protocol: Protocol, host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Result<Vec<Socket>> {
+    first_free(host_ip, ports, if protocol == Protocol::Tcp { tcp } else { udp })
 }
 
-/// Binds the first free port in `ports`, on `host_ip` or on all IPv4 and IPv6 addresses. Returns the port too.
-pub(super) fn udp(host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Result<(Vec<UdpSocket>, u16)> {
-    let (sockets, port) = first_free(host_ip, ports, |address| {
-        let socket = new(address, Type::DGRAM)?;
-        socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
-        socket.bind(&address.into())?;
-        Ok(socket)
-    })?;
-    let sockets = sockets.into_iter().map(|s| UdpSocket::from_std(s.into())).collect::<io::Result<_>>()?;
-    Ok((sockets, port))
+fn tcp(address: SocketAddr) -> io::Result<Socket> {
+    let socket = new(address, Type::STREAM)?;
+    // Connections of a previous listener that are still closing must not keep the port.
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket)
+}
+
+fn udp(address: SocketAddr) -> io::Result<Socket> {
+    let socket = new(address, Type::DGRAM)?;
+    socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+    socket.bind(&address.into())?;
+    Ok(socket)
 }
 
 fn new(address: SocketAddr, kind: Type) -> io::Result<Socket> {
@@ -53,13 +47,11 @@ fn new(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     Ok(socket)
 }
 
-type Sockets = (Vec<Socket>, u16);
-
 fn first_free(
     host_ip: Option<IpAddr>,
     ports: RangeInclusive<u16>,
     bind: impl Fn(SocketAddr) -> io::Result<Socket>,
-) -> io::Result<Sockets> {
+) -> io::Result<Vec<Socket>> {
     let mut taken = io::Error::from(ErrorKind::AddrInUse);
     for port in ports {
         match all(host_ip, port, &bind) {
@@ -70,12 +62,12 @@ fn first_free(
     Err(taken)
 }
 
-fn all(host_ip: Option<IpAddr>, port: u16, bind: impl Fn(SocketAddr) -> io::Result<Socket>) -> io::Result<Sockets> {
+fn all(host_ip: Option<IpAddr>, port: u16, bind: impl Fn(SocketAddr) -> io::Result<Socket>) -> io::Result<Vec<Socket>> {
     let mut attempts = if port == 0 { ANY_PORT_ATTEMPTS } else { 1 };
     loop {
         attempts -= 1;
         let outcome = match host_ip {
-            Some(ip) => one(bind(SocketAddr::new(ip, port))?),
+            Some(ip) => Ok(vec![bind(SocketAddr::new(ip, port))?]),
             None => both(port, &bind),
         };
         match outcome {
@@ -85,26 +77,21 @@ fn all(host_ip: Option<IpAddr>, port: u16, bind: impl Fn(SocketAddr) -> io::Resu
     }
 }
 
-fn one(socket: Socket) -> io::Result<Sockets> {
-    let port = port_of(&socket)?;
-    Ok((vec![socket], port))
-}
-
 /// IPv4 always, IPv6 where the host has it.
-fn both(port: u16, bind: impl Fn(SocketAddr) -> io::Result<Socket>) -> io::Result<Sockets> {
+fn both(port: u16, bind: impl Fn(SocketAddr) -> io::Result<Socket>) -> io::Result<Vec<Socket>> {
     let v4 = bind((Ipv4Addr::UNSPECIFIED, port).into())?;
     let port = port_of(&v4)?;
     match bind((Ipv6Addr::UNSPECIFIED, port).into()) {
-        Ok(v6) => Ok((vec![v4, v6], port)),
+        Ok(v6) => Ok(vec![v4, v6]),
         Err(error) if error.kind() == ErrorKind::AddrInUse => Err(error),
         Err(error) => {
             tracing::debug!(%error, port, "published on IPv4 only");
-            Ok((vec![v4], port))
+            Ok(vec![v4])
         }
     }
 }
 
-fn port_of(socket: &Socket) -> io::Result<u16> {
+pub(super) fn port_of(socket: &Socket) -> io::Result<u16> {
     let address = socket.local_addr()?;
     Ok(address.as_socket().map_or(0, |address| address.port()))
 }

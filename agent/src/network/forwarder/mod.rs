@@ -1,13 +1,14 @@
 //! Proxies published host ports to a ready endpoint of the service, preferring endpoints on this node.
 //!
-//! Flow: listeners are reconciled with the wanted ports on each change, and every second while a bind fails. The result
-//! is published as each port's status. Ports with `mode: host` are left to Docker.
+//! Flow: the data plane calls `adjust` on each change, and periodically so that failed binds are retried.
+//! Ports with `mode: host` are left to Docker.
 //! Guarantees: a change never disturbs other listeners or open TCP connections. A port stays open while it moves to
 //! another service or target. A service keeps its old port until its new one is bound.
 //! Assumptions: the DNS zone knows which endpoints are ready.
-//! Caveats: connections end when the agent exits. The host's routing picks the source address of UDP replies.
+//! Caveats: the host's routing picks the source address of UDP replies.
 
 mod balance;
+mod dial;
 mod listen;
 mod relay;
 mod tcp;
@@ -21,74 +22,20 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
-use proto::assignment::{AssignmentSet, Forward};
+use proto::assignment::Forward;
 use proto::id::ServiceKey;
 use proto::node::ForwardStatus;
 use proto::spec::{PortMode, PortRange, Protocol};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connections::Connections;
+use super::sockets::{Registration, Sockets};
 use crate::dns::zone::Zone;
 use balance::Balance;
-
-/// Pause before a port that could not be bound is tried again.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// Copies the published ports of the latest assignment set into `wanted` whenever they change.
-pub async fn keep_wanted(
-    mut accepted: watch::Receiver<Option<Arc<AssignmentSet>>>,
-    wanted: watch::Sender<Vec<Forward>>,
-) {
-    loop {
-        let forwards = accepted.borrow_and_update().as_ref().map(|set| set.forwards.clone()).unwrap_or_default();
-        wanted.send_if_modified(|now| {
-            let changed = *now != forwards;
-            *now = forwards;
-            changed
-        });
-        if accepted.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-#[derive(Debug, Clone, Copy)]
-pub struct Forwarder;
-
-impl Forwarder {
-    /// Forwards the `wanted` ports to ready endpoints until `stop`. Publishes each port's `status`, in the same order.
-    pub async fn run(
-        mut wanted: watch::Receiver<Vec<Forward>>,
-        zone: watch::Receiver<Arc<Zone>>,
-        status: watch::Sender<Vec<ForwardStatus>>,
-        connections: Connections,
-        stop: CancellationToken,
-    ) {
-        let serving = TaskTracker::new();
-        let mut ports = Ports { listeners: BTreeMap::new(), zone, connections, serving, stop: stop.clone() };
-        let mut may_change = true;
-        loop {
-            let forwards = wanted.borrow_and_update().clone();
-            let now = ports.adjust(&forwards).await;
-            let troubled = now.iter().any(|port| !port.problem.is_empty());
-            status.send_if_modified(|before| {
-                let changed = *before != now;
-                *before = now;
-                changed
-            });
-            tokio::select! {
-                () = stop.cancelled() => break,
-                changed = wanted.changed(), if may_change => may_change = changed.is_ok(),
-                () = tokio::time::sleep(RETRY_AFTER), if troubled => {}
-            }
-        }
-        ports.close().await;
-    }
-}
+pub use dial::{Dialer, ReturnPath};
 
 /// Where the connections of a port go.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,8 +46,8 @@ struct Route {
 
 /// The key that identifies a listener. A dynamically assigned port is tied to one service and target; a fixed port can
 /// move between them.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct NextEndpoint {
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+struct ListenerKey {
     published: u16,
     among: Option<PortRange>,
     protocol: Protocol,
@@ -114,10 +61,14 @@ struct Shared {
     route: watch::Receiver<Route>,
     zone: watch::Receiver<Arc<Zone>>,
     balance: Balance,
-    connections: Connections,
+    dialer: Dialer,
 }
 
 impl Shared {
+    fn is_changing(&self) -> bool {
+        self.zone.borrow().service(&self.route.borrow().service).is_some_and(|service| service.is_changing)
+    }
+
     /// The ready endpoints' addresses, local ones first, and the container port.
     fn targets(&self) -> (Vec<IpAddr>, u16) {
         let route = self.route.borrow();
@@ -143,6 +94,7 @@ struct Listener {
     route: watch::Sender<Route>,
     sockets: TaskTracker,
     stop: CancellationToken,
+    _registration: Registration,
 }
 
 impl Listener {
@@ -154,16 +106,16 @@ impl Listener {
     }
 }
 
-impl NextEndpoint {
-    fn of(forward: &Forward) -> NextEndpoint {
+impl ListenerKey {
+    fn of(forward: &Forward) -> ListenerKey {
         let port = &forward.port;
         let any_for = (port.published == 0).then(|| (forward.service.clone(), port.target));
         let (published, among) = (port.published, port.among.filter(|_| any_for.is_some()));
-        NextEndpoint { published, among, protocol: port.protocol, host_ip: port.host_ip, any_for }
+        ListenerKey { published, among, protocol: port.protocol, host_ip: port.host_ip, any_for }
     }
 
     /// Whether the listener `other`, on port `bound`, occupies a port that this one could use.
-    fn wants(&self, other: &NextEndpoint, bound: u16) -> bool {
+    fn wants(&self, other: &ListenerKey, bound: u16) -> bool {
         let overlaps = self.host_ip.is_none() || other.host_ip.is_none() || self.host_ip == other.host_ip;
         self != other && self.protocol == other.protocol && overlaps && self.candidates().contains(&bound)
     }
@@ -175,27 +127,38 @@ impl NextEndpoint {
 }
 
 #[derive(Debug)]
-struct Ports {
-    listeners: BTreeMap<NextEndpoint, Listener>,
+pub struct Forwarder {
+    listeners: BTreeMap<ListenerKey, Listener>,
     zone: watch::Receiver<Arc<Zone>>,
-    connections: Connections,
+    dialer: Dialer,
     serving: TaskTracker,
     stop: CancellationToken,
+    registry: Sockets,
 }
 
-impl Ports {
+impl Forwarder {
+    /// `stop` ends all connections.
+    pub fn new(
+        zone: watch::Receiver<Arc<Zone>>,
+        dialer: Dialer,
+        registry: Sockets,
+        stop: CancellationToken,
+    ) -> Forwarder {
+        Forwarder { listeners: BTreeMap::new(), zone, dialer, serving: TaskTracker::new(), stop, registry }
+    }
+
     /// Opens new listeners, closes obsolete ones, and returns the status of each port.
-    async fn adjust(&mut self, forwards: &[Forward]) -> Vec<ForwardStatus> {
+    pub async fn adjust(&mut self, forwards: &[Forward]) -> Vec<ForwardStatus> {
         let forwards: Vec<&Forward> = forwards.iter().filter(|f| f.port.mode == PortMode::Ingress).collect();
-        let mut holders: BTreeMap<NextEndpoint, &Forward> = BTreeMap::new();
+        let mut holders: BTreeMap<ListenerKey, &Forward> = BTreeMap::new();
         for forward in &forwards {
-            holders.entry(NextEndpoint::of(forward)).or_insert(forward);
+            holders.entry(ListenerKey::of(forward)).or_insert(forward);
         }
         // Update existing listeners first, so that a port conflict error names the port's current owner.
         let (stay, new): (Vec<_>, Vec<_>) = holders.iter().partition(|(place, _)| self.listeners.contains_key(*place));
-        let mut outcomes: BTreeMap<&NextEndpoint, Result<u16, String>> = BTreeMap::new();
+        let mut outcomes: BTreeMap<&ListenerKey, Result<u16, String>> = BTreeMap::new();
         for (place, holder) in stay.into_iter().chain(new) {
-            let is_in_way = |other: &NextEndpoint, listener: &Listener| {
+            let is_in_way = |other: &ListenerKey, listener: &Listener| {
                 !holders.contains_key(other) && place.wants(other, listener.bound)
             };
             // For a port range, close obsolete listeners first, so that the service can get its previous port again.
@@ -219,7 +182,7 @@ impl Ports {
         };
         self.close_where(|place, listener| !holders.contains_key(place) && !waits(listener, place.protocol)).await;
         let status = |forward: &&Forward| {
-            let place = NextEndpoint::of(forward);
+            let place = ListenerKey::of(forward);
             let result = match holders.get(&place) {
                 Some(holder) if holder != forward => Err(listen::already_published(&forward.port, &holder.service)),
                 _ => outcomes.get(&place).cloned().unwrap_or(Ok(0)),
@@ -230,7 +193,7 @@ impl Ports {
         forwards.iter().map(status).collect()
     }
 
-    async fn close_where(&mut self, is_over: impl Fn(&NextEndpoint, &Listener) -> bool) {
+    async fn close_where(&mut self, is_over: impl Fn(&ListenerKey, &Listener) -> bool) {
         let over = self.listeners.extract_if(.., |place, listener| is_over(place, listener));
         for (_, listener) in over.collect::<Vec<_>>() {
             listener.close().await;
@@ -238,7 +201,7 @@ impl Ports {
     }
 
     /// Binds a listener for `forward`, or updates the route of the existing one. Returns the bound port.
-    fn open(&mut self, place: &NextEndpoint, forward: &Forward) -> io::Result<u16> {
+    fn open(&mut self, place: &ListenerKey, forward: &Forward) -> io::Result<u16> {
         let route = Route { service: forward.service.clone(), target: forward.port.target };
         if let Some(listener) = self.listeners.get_mut(place) {
             listener.service = forward.service.clone();
@@ -255,31 +218,31 @@ impl Ports {
         Ok(bound)
     }
 
-    fn bind(&self, place: &NextEndpoint, route: Route) -> io::Result<Listener> {
+    fn bind(&self, place: &ListenerKey, route: Route) -> io::Result<Listener> {
         let service = route.service.clone();
         let (sender, receiver) = watch::channel(route);
-        let (zone, connections) = (self.zone.clone(), self.connections.clone());
-        let shared = Arc::new(Shared { route: receiver, zone, balance: Balance::default(), connections });
+        let (zone, dialer) = (self.zone.clone(), self.dialer.clone());
+        let shared = Arc::new(Shared { route: receiver, zone, balance: Balance::default(), dialer });
         let (sockets, stop) = (TaskTracker::new(), self.stop.child_token());
-        let bound = match place.protocol {
-            Protocol::Tcp => {
-                let (listeners, port) = listen::tcp(place.host_ip, place.candidates())?;
-                let port_of = tcp::Port::new(shared, self.serving.clone(), self.stop.clone());
-                for listener in listeners {
-                    sockets.spawn(tcp::accept(listener, Arc::clone(&port_of), stop.clone()));
+        let bind = || listen::bind(place.protocol, place.host_ip, place.candidates());
+        let (listeners, _registration) = self.registry.open(serde_json::to_string(place)?, bind)?;
+        let bound = listeners.first().map_or(Ok(0), listen::port_of)?;
+        let tcp = tcp::Port::new(Arc::clone(&shared), self.serving.clone(), self.stop.clone());
+        for socket in listeners {
+            let handed_over = self.registry.handed_over.clone();
+            match place.protocol {
+                Protocol::Tcp => {
+                    let accept = tcp::accept(TcpListener::from_std(socket.into())?, Arc::clone(&tcp), stop.clone());
+                    sockets.spawn(handed_over.run_until_cancelled_owned(accept));
                 }
-                port
-            }
-            Protocol::Udp => {
-                let (listeners, port) = listen::udp(place.host_ip, place.candidates())?;
-                for socket in listeners {
+                Protocol::Udp => {
+                    let socket = UdpSocket::from_std(socket.into())?;
                     let port = udp::Port::new(socket, Arc::clone(&shared), sockets.clone(), stop.clone());
-                    sockets.spawn(port.serve());
+                    sockets.spawn(port.serve(handed_over));
                 }
-                port
             }
-        };
-        Ok(Listener { service, bound, route: sender, sockets, stop })
+        }
+        Ok(Listener { service, bound, route: sender, sockets, stop, _registration })
     }
 
     /// The message for a failed bind. Names the service that holds the port, if one does.
@@ -296,11 +259,13 @@ impl Ports {
         }
     }
 
-    /// Closes all ports and ends all connections.
-    async fn close(self) {
-        for listener in self.listeners.into_values() {
-            listener.close().await;
+    /// Closes all ports. After a handover, first relays late UDP replies, then waits for the open TCP connections.
+    pub async fn close(mut self) {
+        self.close_where(|key, _| key.protocol == Protocol::Tcp).await;
+        if !self.listeners.is_empty() {
+            self.stop.run_until_cancelled(tokio::time::sleep(udp::EXCHANGE_MAX)).await;
         }
+        self.close_where(|_, _| true).await;
         self.serving.close();
         self.serving.wait().await;
     }

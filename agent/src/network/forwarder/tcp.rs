@@ -16,7 +16,6 @@ use tokio_util::task::TaskTracker;
 
 use super::Shared;
 use super::relay::{End, both_ways};
-use crate::network::connections::Open;
 
 /// Concurrent connections per published port; further ones wait in the listen backlog.
 pub(super) const CONNECTIONS_MAX: usize = 4_096;
@@ -28,7 +27,10 @@ pub(super) const READY_WITHIN: Duration = Duration::from_secs(5);
 pub(super) const REFUSED_FOR: Duration = Duration::from_secs(1);
 /// Pause before endpoints that refused are tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// Overall limit on connection attempts for one client, however many endpoints time out.
+/// Clients that waited out an update connect in the instant in which the port opens. Servers such as Redis open it
+/// just before they can answer, so the requests are held back this much longer.
+const SETTLE: Duration = Duration::from_millis(200);
+/// Overall limit on connection attempts for one client, and how long a client waits during an update.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
@@ -78,7 +80,8 @@ async fn next(listener: &TcpListener, places: &Arc<Semaphore>) -> io::Result<(Tc
 }
 
 async fn serve(mut client: TcpStream, shared: &Shared) {
-    let Some((mut endpoint, _open)) = connect(shared).await else {
+    let Ok(from) = client.peer_addr() else { return };
+    let Some(mut endpoint) = connect(shared, from).await else {
         return reset(&client);
     };
     tune(&client);
@@ -91,20 +94,23 @@ async fn serve(mut client: TcpStream, shared: &Shared) {
 }
 
 /// A connection to a ready endpoint; `None` when none accepts in time.
-async fn connect(shared: &Shared) -> Option<(TcpStream, Open)> {
+async fn connect(shared: &Shared, client: SocketAddr) -> Option<TcpStream> {
     let (mut zone, mut route) = (shared.zone.clone(), shared.route.clone());
     let started = Instant::now();
-    let mut refused_until = None;
+    let (mut refused_until, mut has_waited) = (None, false);
     'again: loop {
         zone.mark_unchanged();
         route.mark_unchanged();
         let (addresses, target) = shared.targets();
         let none_ready = addresses.is_empty();
         for address in addresses {
-            // Count the connection before connecting, so that a draining task is not stopped in between.
-            let open = shared.connections.open(address);
-            match timeout(CONNECT_WITHIN, TcpStream::connect(SocketAddr::new(address, target))).await {
-                Ok(Ok(stream)) => return Some((stream, open)),
+            match timeout(CONNECT_WITHIN, shared.dialer.tcp(client, SocketAddr::new(address, target))).await {
+                Ok(Ok(stream)) => {
+                    if has_waited && shared.is_changing() {
+                        sleep(SETTLE).await;
+                    }
+                    return Some(stream);
+                }
                 _ => shared.balance.failed(address),
             }
             if started.elapsed() >= GIVE_UP_AFTER {
@@ -115,7 +121,9 @@ async fn connect(shared: &Shared) -> Option<(TcpStream, Open)> {
                 continue 'again;
             }
         }
+        has_waited = true;
         let deadline = match none_ready {
+            _ if shared.is_changing() => started + GIVE_UP_AFTER,
             true => started + READY_WITHIN,
             false => *refused_until.get_or_insert_with(|| Instant::now() + REFUSED_FOR),
         };

@@ -1,6 +1,7 @@
 //! The real forwarder on loopback: endpoints are addresses of 127.0.0.0/8.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use proto::endpoint::EndpointState::{self, Draining, Ready, Starting};
 use proto::spec::PortSpec;
@@ -19,7 +20,6 @@ struct Running {
     wanted: watch::Sender<Vec<Forward>>,
     zone: watch::Sender<Arc<Zone>>,
     status: watch::Receiver<Vec<ForwardStatus>>,
-    connections: Connections,
     stop: CancellationToken,
     task: JoinHandle<()>,
 }
@@ -59,12 +59,27 @@ fn tcp_to(target: u16) -> Vec<Forward> {
 impl Running {
     async fn start(wanted: Vec<Forward>, endpoints: &[(&str, EndpointState)]) -> Running {
         let (zone, zones) = watch::channel(zone(endpoints));
-        let (wanted, wanteds) = watch::channel(wanted);
+        let (wanted, mut wanteds) = watch::channel(wanted);
         let (statuses, mut status) = watch::channel(Vec::new());
-        let (stop, connections) = (CancellationToken::new(), Connections::default());
-        let task = tokio::spawn(Forwarder::run(wanteds, zones, statuses, connections.clone(), stop.clone()));
+        let stop = CancellationToken::new();
+        let mut forwarder = Forwarder::new(zones, Dialer(watch::channel(None).1), Sockets::default(), stop.clone());
+        let stopped = stop.clone();
+        let task = tokio::spawn(async move {
+            while !stopped.is_cancelled() {
+                let forwards = wanteds.borrow_and_update().clone();
+                let now = forwarder.adjust(&forwards).await;
+                let retries = now.iter().any(|port| !port.problem.is_empty());
+                crate::publish::publish(&statuses, now);
+                tokio::select! {
+                    () = stopped.cancelled() => {}
+                    Ok(()) = wanteds.changed() => {}
+                    () = tokio::time::sleep(Duration::from_secs(1)), if retries => {}
+                }
+            }
+            forwarder.close().await;
+        });
         status.changed().await.expect("runs");
-        Running { wanted, zone, status, connections, stop, task }
+        Running { wanted, zone, status, stop, task }
     }
 
     /// Where the n-th port is published.
@@ -241,23 +256,6 @@ async fn an_answer_that_comes_before_the_end_of_an_upload_arrives() {
         stream.write_all(&vec![b'x'; 20_000_000]).await.expect("what nobody wants is taken all the same");
         assert_eq!(name(&mut stream).await, A);
     }
-}
-
-#[tokio::test]
-async fn an_endpoint_is_connected_until_its_client_leaves() {
-    let target = endpoints(&[A, B], Manner::Echo).await;
-    let running = Running::start(tcp_to(target), &[(A, Ready), (B, Starting)]).await;
-    let mut stream = running.connect().await;
-    assert_eq!(name(&mut stream).await, A);
-    let reaches = |address: &str| running.connections.reach(&[address.parse().expect("an address")]);
-    assert!(reaches(A) && !reaches(B));
-    drop(stream);
-    let over = async {
-        while reaches(A) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(10), over).await.expect("it is noticed");
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -80,9 +80,15 @@ impl Port {
     }
 
     /// Relays until stopped.
-    pub(super) async fn serve(self: Arc<Port>) {
+    pub(super) async fn serve(self: Arc<Port>, handed_over: CancellationToken) {
         let mut packet = vec![0; DATAGRAM_MAX_BYTES];
-        while let Some(received) = self.stop.run_until_cancelled(self.socket.recv_from(&mut packet)).await {
+        loop {
+            let received = tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return,
+                () = handed_over.cancelled() => return,
+                received = self.socket.recv_from(&mut packet) => received,
+            };
             match received {
                 Ok((length, client)) => self.relay(&packet[..length], client).await,
                 Err(error) => {
@@ -132,7 +138,7 @@ impl Port {
                 timeout(ROOM_WITHIN, Arc::clone(&self.places).acquire_owned()).await.ok()?.ok()?
             }
         };
-        let socket = match connected(endpoint).await {
+        let socket = match self.shared.dialer.udp(client, endpoint).await {
             Ok(socket) => socket,
             Err(error) => {
                 tracing::debug!(%endpoint, %error, "cannot reach an endpoint");
@@ -195,16 +201,6 @@ impl Port {
             flows.remove(&flow.client);
         }
     }
-}
-
-async fn connected(endpoint: SocketAddr) -> io::Result<UdpSocket> {
-    let any: SocketAddr = match endpoint {
-        SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
-    };
-    let socket = UdpSocket::bind(any).await?;
-    socket.connect(endpoint).await?;
-    Ok(socket)
 }
 
 impl Flow {

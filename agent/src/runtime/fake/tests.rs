@@ -22,6 +22,7 @@ fn request(slot: u8) -> CreateRequest {
     CreateRequest {
         identity: identity(1),
         network: network(),
+        network_container: None,
         resolv_conf: "/run/resolv.conf".into(),
         files: BTreeMap::new(),
         name: format!("shop-web-{slot}"),

@@ -26,6 +26,7 @@ fn request(container: ContainerSpec) -> CreateRequest {
     CreateRequest {
         identity: identity(),
         network: network(),
+        network_container: None,
         resolv_conf: PathBuf::from("/run/w/resolv.conf"),
         files: BTreeMap::new(),
         name: "shop-web-2".to_owned(),
@@ -89,7 +90,8 @@ fn nothing_opens_the_host_unless_it_is_said_and_restarts_are_ours() {
     // Two things are said for every container: less than the engine gives.
     check(|_| (), "/HostConfig/CapDrop", serde_json::json!(["NET_RAW"]));
     check(|_| (), "/HostConfig/SecurityOpt", serde_json::json!(["no-new-privileges"]));
-    for absent in ["CapAdd", "Devices", "PidMode", "IpcMode", "UsernsMode", "LogConfig", "Dns"] {
+    check(|_| (), "/HostConfig/Dns", serde_json::json!(["10.210.3.1"]));
+    for absent in ["CapAdd", "Devices", "PidMode", "IpcMode", "UsernsMode", "LogConfig"] {
         check(|_| (), &format!("/HostConfig/{absent}"), serde_json::Value::Null);
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use proto::limits::REPLICAS_MAX;
-use proto::spec::{DeviceRequest, Limits, PlacementSpec, Reservations, RestartPolicy, ServiceMode};
+use proto::spec::{DeviceRequest, EndpointMode, Limits, PlacementSpec, Reservations, RestartPolicy, ServiceMode};
 
 use super::super::tree::Mark;
 use super::super::words;
@@ -31,6 +31,7 @@ pub struct Deploy {
     /// `restart_policy` and its source position.
     pub restart: Option<(RestartPolicy, Mark)>,
     pub updates: Updates,
+    pub endpoint_mode: EndpointMode,
 }
 
 pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
@@ -58,7 +59,7 @@ pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
             keys.take("placement").map(|f| placement::placement(cx, &f, deploy.mode)).unwrap_or_default();
         deploy.labels = keys.take("labels").map(|f| cx.labels(&f)).unwrap_or_default();
         deploy.restart = keys.take("restart_policy").and_then(|f| restart::policy(cx, &f));
-        endpoint_mode(cx, &mut keys);
+        deploy.endpoint_mode = endpoint_mode(cx, &mut keys);
         deploy.updates = update::updates(cx, &mut keys);
         keys.finish(cx, keys::DEPLOY);
     }
@@ -93,17 +94,14 @@ fn mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> ServiceMode {
     ServiceMode::Replicated
 }
 
-/// Checks `endpoint_mode`. Service names always resolve to all ready tasks (`dnsrr`); there is no virtual IP.
-fn endpoint_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
-    let Some(field) = keys.take("endpoint_mode") else { return };
+fn endpoint_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> EndpointMode {
+    let Some(field) = keys.take("endpoint_mode") else { return EndpointMode::Vip };
     match cx.text(&field) {
-        Some("vip") => {
-            let text = format!("`{}: vip` is taken as dnsrr: service names resolve to all ready tasks", field.path);
-            cx.notice(field.at, text);
-        }
-        Some("dnsrr") | None => {}
+        Some("dnsrr") => return EndpointMode::Dnsrr,
+        Some("vip") | None => {}
         Some(_) => cx.mismatch(&field, "vip or dnsrr"),
     }
+    EndpointMode::Vip
 }
 
 fn resources(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) {

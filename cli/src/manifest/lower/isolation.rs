@@ -92,7 +92,9 @@ pub fn isolation(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Isolation {
         userns: namespaces(cx, keys, "userns_mode", &[("host", Namespace::Host)]),
         cgroup: namespaces(cx, keys, "cgroup", &[("host", Namespace::Host), ("private", Namespace::Private)]),
         cgroup_parent: keys.take("cgroup_parent").and_then(|f| text(cx, &f)),
-        no_network: network_mode(cx, keys),
+        no_network: false,
+        host_network: false,
+        network_of: None,
         runtime: keys.take("runtime").and_then(|f| text(cx, &f)),
         device_requests,
     }
@@ -216,43 +218,4 @@ fn namespace(cx: &mut Context<'_>, field: &Field<'_>, choices: &[(&str, Namespac
         cx.problem(field.node.at, format!("`{}`: there is no `{}`", field.path, shorten(text)), &hint);
     }
     None
-}
-
-/// Returns true for `network_mode: none`. Rejects sharing the network of the host or of another container.
-fn network_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> bool {
-    let Some(field) = keys.take("network_mode") else { return false };
-    if keys.has("networks") {
-        let message = format!("`{}` and `networks` exclude each other", field.path);
-        cx.problem(field.at, message, "keep one of them");
-    }
-    let Some(text) = cx.filled_text(&field) else { return false };
-    let (message, hint) = match text {
-        "none" => {
-            for key in ["ports", "expose"] {
-                if keys.has(key) {
-                    cx.problem(
-                        field.at,
-                        format!("`{}: none` cannot be combined with `{key}`", field.path),
-                        "keep one of them",
-                    );
-                }
-            }
-            return true;
-        }
-        "bridge" | "default" => {
-            let message = format!("`{}: {text}` has no effect: every container is on the node's bridge", field.path);
-            cx.notice(field.at, message);
-            return false;
-        }
-        "host" => (
-            "DNS and published ports need each task to have its own address",
-            "remove it; to bind a port of the host, write it in `ports` with `mode: host`",
-        ),
-        other if other.starts_with("service:") || other.starts_with("container:") => {
-            ("the containers may be on different nodes", "remove it: services reach each other by name")
-        }
-        _ => ("there is no such mode", "write none, or remove it"),
-    };
-    cx.problem(field.node.at, format!("`{}: {}` is not supported: {message}", field.path, shorten(text)), hint);
-    false
 }

@@ -20,6 +20,7 @@ mod kernel;
 pub mod keys;
 mod model;
 mod naming;
+mod network_mode;
 mod networks;
 mod placement;
 pub mod ports;
@@ -84,7 +85,7 @@ fn lower_sections(
     project: Option<&ProjectName>,
 ) -> Option<Lowered> {
     let volumes = volume_specs::declared(cx, sections.volumes.as_ref());
-    let internal = networks::declared(cx, sections.networks.as_ref());
+    let network_settings = networks::declared(cx, sections.networks.as_ref());
     let mut origins = blobs::declared(cx, sections.configs.as_ref(), BlobKind::Config);
     origins.extend(blobs::declared(cx, sections.secrets.as_ref(), BlobKind::Secret));
     let declared = Declared {
@@ -97,6 +98,7 @@ fn lower_sections(
             (BlobKind::Secret, names_in(sections.secrets.as_ref())),
         ]),
         origins: &origins,
+        network_settings,
     };
     let at = sections.services.as_ref().map_or(root.at, |field| field.at);
     let mut services = match &sections.services {
@@ -110,7 +112,7 @@ fn lower_sections(
     volumes_from::apply(cx, &mut services);
     pre_start::add(cx, &mut services);
     across::check(cx, &mut services);
-    networks::check(cx, &services, &internal);
+    networks::check_ipv6_addresses(cx, &services);
     let blobs = blobs::contents(cx, &services, &origins);
     let builds = services.iter_mut().filter_map(|s| Some((s.name.clone(), s.build.take()?))).collect();
     let services: BTreeMap<_, _> = services.into_iter().map(|s| (s.name, s.spec)).collect();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::build::BuildSpec;
 use proto::id::{ProjectName, ServiceName};
-use proto::spec::{BlobKind, Hook, PortSpec, ServiceSpec};
+use proto::spec::{BlobKind, Hook, NetworkAttachment, PortSpec, ServiceSpec};
 use std::net::IpAddr;
 use zeroize::Zeroizing;
 
@@ -21,6 +21,8 @@ pub struct Declared<'a> {
     pub blobs: BTreeMap<BlobKind, BTreeSet<&'a str>>,
     /// The content source of each config and secret.
     pub origins: &'a Origins,
+    /// What the top level says about networks, by their keys.
+    pub network_settings: BTreeMap<String, NetworkAttachment>,
 }
 
 /// The content source of each config and secret, by kind and name.
@@ -72,7 +74,7 @@ pub struct VolumesFrom {
 /// A static IP address from the manifest. It is not honoured: the cluster assigns addresses.
 pub struct FixedAddress {
     pub ip: IpAddr,
-    /// Such as `services.web.networks.front.ipv4_address`.
+    /// Such as `services.web.networks.front.ipv6_address`.
     pub path: String,
     pub at: Mark,
 }

@@ -180,7 +180,7 @@ pub fn external_links(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
         let (name, alias) = text.split_once(':').unwrap_or((&text, &text));
         if name == alias {
             let message = format!(
-                "`{}` has no effect: `{}` is found by its own name, and a service of another project as `SERVICE.PROJECT`",
+                "`{}` has no effect: `{}` is found by its own name, and a service of another project as `SERVICE.PROJECT`, if they share a network",
                 field.path,
                 shorten(name)
             );

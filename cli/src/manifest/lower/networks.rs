@@ -1,11 +1,12 @@
-//! Networks: declared at the top, joined by services. Honoured as names.
+//! `networks`: declared at the top level, joined by services.
 //!
-//! Never promises separation: one notice says so, and what relies on it is refused. Called by `lower` and `service`.
+//! Whether fixed addresses fit the cluster's range is for the server to say. Called by `lower` and `service`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use proto::spec::{ServiceMode, UpdateOrder};
+use proto::ranges::Cidr;
+use proto::spec::{NetworkAttachment, ServiceMode, UpdateOrder};
 
 use super::super::tree::{Mark, Value, shorten};
 use super::super::words::is_host_name;
@@ -21,66 +22,62 @@ pub struct ServiceNetworks {
     pub names: BTreeMap<String, BTreeSet<String>>,
     /// Its interface's address, as written, and where.
     pub mac_address: Option<(String, Mark)>,
-    /// Addresses that it is to have.
+    /// Fixed IPv6 addresses, which cannot be honoured.
     pub addresses: Vec<FixedAddress>,
+    /// The networks that have settings, by name.
+    pub settings: BTreeMap<String, NetworkAttachment>,
 }
-
-/// Networks that promise that nothing gets out, each with the place of the promise.
-pub type Internal = BTreeMap<String, (String, Mark)>;
 
 /// The network of services that name none.
 const DEFAULT: &str = "default";
 
 /// What a network may say that has no effect here, each with why.
-const WITHOUT_EFFECT: [(&str, &str); 6] = [
-    ("attachable", "every container of a node is on one network"),
+const WITHOUT_EFFECT: [(&str, &str); 5] = [
+    ("attachable", "only services of the cluster can join it"),
     ("driver_opts", "the cluster has a network of its own"),
     ("enable_ipv4", "containers have an IPv4 address each"),
     ("enable_ipv6", "containers have an IPv4 address each"),
-    ("ipam", "addresses are given by the cluster"),
     ("labels", "the cluster has a network of its own"),
 ];
 
 /// What a service may say of a network that has no effect here, each with why.
 const WITHOUT_EFFECT_ON_SERVICE: [(&str, &str); 5] = [
     ("driver_opts", "the cluster has a network of its own"),
-    ("gw_priority", "a container is on one network"),
+    ("gw_priority", "a container has one interface for all its networks"),
     ("interface_name", "a container has one interface, `eth0`"),
     ("link_local_ips", "addresses are given by the cluster"),
-    ("priority", "a container is on one network"),
+    ("priority", "a container has one interface for all its networks"),
 ];
 
-/// Looks at the networks declared at the top level, and returns those that are `internal`.
-pub fn declared(cx: &mut Context<'_>, section: Option<&Field<'_>>) -> Internal {
-    let mut internal = Internal::new();
-    let Some(entries) = section.and_then(|field| cx.map(field)) else { return internal };
-    cx.notice(entries.at, "networks are honoured as names: traffic between them is not separated yet");
-    for (name, field) in entries.all() {
-        check_key(cx, "network", name, field.at);
-        if field.node.value != Value::Null
-            && let Some(promise) = declared_one(cx, &field)
-        {
-            internal.insert(name.to_owned(), promise);
+/// The settings of the networks declared at the top level.
+pub fn declared(cx: &mut Context<'_>, section: Option<&Field<'_>>) -> BTreeMap<String, NetworkAttachment> {
+    let mut networks = BTreeMap::new();
+    let Some(entries) = section.and_then(|field| cx.map(field)) else { return networks };
+    for (key, field) in entries.all() {
+        check_key(cx, "network", key, field.at);
+        if field.node.value != Value::Null {
+            networks.extend(declared_one(cx, key, &field).map(|settings| (key.to_owned(), settings)));
         }
     }
-    internal
+    networks
 }
 
-fn declared_one(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(String, Mark)> {
+fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<NetworkAttachment> {
     let mut keys = cx.map(field)?;
-    if let Some(name) = keys.take("name")
-        && let Some(text) = cx.filled_text(&name)
-    {
-        if is_docker_name(text) {
-            cx.notice(name.at, format!("`{}` has no effect: the network is known by its key", name.path));
-        } else {
-            cx.mismatch(&name, "the name of a network");
-        }
-    }
-    if let Some(external) = keys.take("external")
-        && (matches!(external.node.value, Value::Map(_)) || cx.boolean(&external) == Some(true))
-    {
-        cx.notice(external.at, format!("`{}` has no effect: the cluster has a network of its own", external.path));
+    let mut name = cluster_name(cx, &mut keys);
+    let external = keys.take("external").is_some_and(|external| match external.node.value {
+        // The old form, `external: {name: proxy}`.
+        Value::Map(_) => cx.map(&external).is_some_and(|mut inner| {
+            name = cluster_name(cx, &mut inner).or(name.take());
+            inner.finish(cx, &[]);
+            true
+        }),
+        _ => cx.boolean(&external) == Some(true),
+    });
+    let name = name.or_else(|| external.then(|| key.to_owned()));
+    if let Some(builtin @ ("host" | "none")) = name.as_deref() {
+        let message = format!("`{}` names Docker's built-in network `{builtin}`", field.path);
+        cx.problem(field.at, message, &format!("write `network_mode: {builtin}` in its services instead"));
     }
     if let Some(driver) = keys.take("driver")
         && let Some(text) = cx.text(&driver)
@@ -97,9 +94,54 @@ fn declared_one(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(String, Mark
         }
     }
     say_without_effect(cx, &mut keys, &WITHOUT_EFFECT);
-    let internal = keys.take("internal").filter(|f| cx.boolean(f) == Some(true)).map(|f| (f.path, f.at));
+    let internal = keys.take("internal").is_some_and(|f| cx.boolean(&f) == Some(true));
+    let subnet = keys.take("ipam").and_then(|f| ipam(cx, &f));
     keys.finish(cx, keys::NETWORK);
-    internal
+    Some(NetworkAttachment { name, external, internal, subnet, ipv4_address: None })
+}
+
+fn cluster_name(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Option<String> {
+    cx.text_of_form(&keys.take("name")?, "the name of a network", is_docker_name)
+}
+
+/// The network's first IPv4 subnet.
+fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
+    const BY_CLUSTER: &str = "the cluster chooses addresses in the subnet";
+    let mut keys = cx.map(field)?;
+    say_without_effect(cx, &mut keys, &[("driver", BY_CLUSTER), ("options", BY_CLUSTER)]);
+    let mut first = None;
+    for item in keys.take("config").and_then(|f| cx.list(&f)).unwrap_or_default() {
+        let Some(mut pool) = cx.map(&item) else { continue };
+        if let Some(subnet) = pool.take("subnet")
+            && let Some(text) = cx.filled_text(&subnet)
+        {
+            let path = &subnet.path;
+            match text.parse::<Cidr>() {
+                _ if first.is_some() || text.contains(':') => {
+                    cx.notice(subnet.at, format!("`{path}` has no effect: only the first IPv4 subnet is used"))
+                }
+                Ok(net) => {
+                    first = Some(net);
+                    let limits =
+                        "it must be within the cluster's service range, and containers send from other addresses";
+                    cx.notice(subnet.at, format!("`{path}` holds the addresses of services: {limits}"));
+                }
+                Err(_) => cx.mismatch(&subnet, "a subnet such as 10.211.5.0/24"),
+            }
+        }
+        say_without_effect(
+            cx,
+            &mut pool,
+            &[
+                ("aux_addresses", BY_CLUSTER),
+                ("gateway", "each node is the gateway of its containers"),
+                ("ip_range", BY_CLUSTER),
+            ],
+        );
+        pool.finish(cx, &[]);
+    }
+    keys.finish(cx, &[]);
+    first
 }
 
 fn say_without_effect(cx: &mut Context<'_>, keys: &mut Fields<'_>, table: &[(&'static str, &str)]) {
@@ -123,7 +165,9 @@ pub fn joined(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
             _ => {
                 let entries = cx.map_or(&field, "a list or a map");
                 let entries = entries.iter().flat_map(Fields::all);
-                entries.map(|(name, field)| (name.to_owned(), field.at, joined_one(cx, &field, &mut joined))).collect()
+                entries
+                    .map(|(name, field)| (name.to_owned(), field.at, joined_one(cx, name, &field, &mut joined)))
+                    .collect()
             }
         },
     };
@@ -138,11 +182,18 @@ pub fn joined(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
     if joined.names.is_empty() {
         joined.names.insert(DEFAULT.to_owned(), BTreeSet::new());
     }
+    for name in joined.names.keys() {
+        let Some(network) = declared.network_settings.get(name).filter(|n| **n != NetworkAttachment::default()) else {
+            continue;
+        };
+        let settings = joined.settings.entry(name.clone()).or_default();
+        *settings = NetworkAttachment { ipv4_address: settings.ipv4_address, ..network.clone() };
+    }
     joined
 }
 
 /// What a service says of one network; returns its aliases there.
-fn joined_one(cx: &mut Context<'_>, field: &Field<'_>, joined: &mut ServiceNetworks) -> BTreeSet<String> {
+fn joined_one(cx: &mut Context<'_>, name: &str, field: &Field<'_>, joined: &mut ServiceNetworks) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     if field.node.value == Value::Null {
         return names;
@@ -155,6 +206,7 @@ fn joined_one(cx: &mut Context<'_>, field: &Field<'_>, joined: &mut ServiceNetwo
         let Some(field) = keys.take(key) else { continue };
         let Some(text) = cx.filled_text(&field) else { continue };
         match text.parse() {
+            Ok(IpAddr::V4(ip)) => joined.settings.entry(name.to_owned()).or_default().ipv4_address = Some(ip),
             Ok(ip) => joined.addresses.push(FixedAddress { ip, path: field.path, at: field.at }),
             Err(_) => cx.mismatch(&field, "an address"),
         }
@@ -212,33 +264,15 @@ pub fn mac_address(
     Some(text.replace('-', ":").to_ascii_lowercase())
 }
 
-/// What relies on networks that are not there yet: services that nothing may leave, and addresses that others know.
-pub fn check(cx: &mut Context<'_>, services: &[Service], internal: &Internal) {
-    for (name, (path, at)) in internal {
-        let is_shut_in = |s: &&Service| {
-            !s.spec.container.isolation.no_network
-                && s.spec.networks.contains(name)
-                && s.spec.networks.iter().all(|network| internal.contains_key(network))
-        };
-        let shut_in: Vec<&str> = services.iter().filter(is_shut_in).map(|s| s.name.as_str()).collect();
-        if shut_in.is_empty() {
-            let why = "each of its services is on another network, too, and has a way out by that";
-            cx.notice(*at, format!("`{path}` has no effect: {why}"));
-        } else {
-            let message = format!(
-                "`{path}` promises that {} cannot reach the outside, which is not kept yet: networks are not separated",
-                shut_in.join(", ")
-            );
-            cx.problem(*at, message, "remove it only if they may reach the outside");
-        }
-    }
+/// Containers get no fixed IPv6 address: that is an error if the manifest uses one elsewhere, else a notice.
+pub fn check_ipv6_addresses(cx: &mut Context<'_>, services: &[Service]) {
     for fixed in services.iter().flat_map(|s| &s.addresses) {
         let FixedAddress { ip, path, at } = fixed;
         match services.iter().find(|s| names(s, *ip)) {
-            None => cx.notice(*at, format!("`{path}` has no effect: addresses are given by the cluster, names stay")),
+            None => cx.notice(*at, format!("`{path}` has no effect: services have IPv4 addresses only")),
             Some(other) => {
                 let message =
-                    format!("`{path}`: `{}` relies on {ip}, and addresses are given by the cluster", other.name);
+                    format!("`{path}`: `{}` relies on {ip}, but services have IPv4 addresses only", other.name);
                 cx.problem(*at, message, "write the service's name there, and remove the address");
             }
         }

@@ -98,12 +98,15 @@ fn spec(of: &ServiceSpec, step: &Step, depends_on: BTreeMap<ServiceName, Depende
     }
     container.environment.extend(step.hook.environment.clone());
     container.isolation.privileged |= step.hook.privileged;
+    let mut connectivity = of.connectivity.clone();
+    connectivity.iter_mut().flat_map(|c| c.networks.values_mut()).for_each(|on| on.ipv4_address = None);
     ServiceSpec {
         container: Arc::new(container),
         restart: RestartPolicy::No,
         health: HealthSpec::Disabled,
         placement: of.placement.clone(),
         networks: of.networks.clone(),
+        connectivity,
         depends_on,
         ..ServiceSpec::default()
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proto::id::ServiceName;
 use proto::limits::{DRAIN_DEFAULT_MS, STOP_GRACE_DEFAULT_MS};
-use proto::spec::{ContainerSpec, ServiceSpec};
+use proto::spec::{Connectivity, ContainerSpec, ServiceSpec};
 
 use super::super::tree::{Mark, Node, Value};
 use super::super::words::is_host_name;
@@ -14,7 +14,7 @@ use super::context::{Context, Field, Fields};
 use super::model::Service;
 use super::{
     Declared, blobs, build, depends, deploy, environment, extension, health, hooks, images, is_docker_name, isolation,
-    kernel, keys, naming, networks, ports, pre_start, restart, update, volumes, volumes_from,
+    kernel, keys, naming, network_mode, networks, ports, pre_start, restart, update, volumes, volumes_from,
 };
 
 /// Converts one service. `None` if its name is invalid or it is not a map; errors go to `cx`.
@@ -75,14 +75,14 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         drain_ms: drain_ms.unwrap_or(DRAIN_DEFAULT_MS),
         drain_fixed: drain_ms == Some(DRAIN_DEFAULT_MS),
         links: naming::links(cx, &mut keys, declared),
+        connectivity: Some(Connectivity { endpoint_mode: deploy.endpoint_mode, networks: joined.settings }),
         networks: joined.names.keys().cloned().collect(),
         aliases: joined.names.into_iter().filter(|(_, aliases)| !aliases.is_empty()).collect(),
     };
     update::say_forced(cx, deploy.updates.start_first_at, &spec);
-    keys.finish(cx, keys::SERVICE);
     let dependencies = depends_on.into_iter().map(|(name, (_, at))| (name, at)).collect();
     let restart_at = restart.map(|(_, at)| at);
-    Some(Service {
+    let mut service = Service {
         name,
         at: field.at,
         spec,
@@ -94,7 +94,10 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         volumes_from,
         pre_start,
         addresses: joined.addresses,
-    })
+    };
+    network_mode::lower(cx, &mut keys, declared, &mut service);
+    keys.finish(cx, keys::SERVICE);
+    Some(service)
 }
 
 fn checked_name(cx: &mut Context<'_>, name: &str, at: Mark) -> Option<ServiceName> {

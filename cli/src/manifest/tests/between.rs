@@ -68,27 +68,25 @@ fn one_hardware_address_is_one_container() {
 }
 
 #[test]
-fn an_address_is_given_by_the_cluster_unless_somebody_relies_on_it() {
+fn an_ipv6_address_is_ignored_unless_somebody_relies_on_it() {
     let manifest = |dns: &str| {
         format!(
-            "services:\n  dns:\n    image: a\n    networks: {{n: {{ipv4_address: 10.5.0.2}}}}\n  web:\n    image: a\n    environment: {{AT: \"http://{dns}:80\"}}\nnetworks:\n  n: {{ipam: {{config: [{{subnet: 10.5.0.0/24}}]}}}}\n"
+            "services:\n  dns:\n    image: a\n    networks: {{n: {{ipv6_address: 'fd00::2'}}}}\n  web:\n    image: a\n    environment: {{AT: \"http://[{dns}]:80\"}}\nnetworks:\n  n: {{ipam: {{config: [{{subnet: 10.5.0.0/24}}]}}}}\n"
         )
     };
-    let loaded = world().load(manifest("10.5.0.20").as_str()).expect("another address");
-    assert!(notices(&loaded).contains("ipv4_address` has no effect"), "{}", notices(&loaded));
-    let relied = refused(&manifest("10.5.0.2"));
-    assert!(relied.contains("`web` relies on 10.5.0.2"), "{relied}");
+    let loaded = world().load(manifest("fd00::20").as_str()).expect("another address");
+    assert!(notices(&loaded).contains("ipv6_address` has no effect"), "{}", notices(&loaded));
+    let relied = refused(&manifest("fd00::2"));
+    assert!(relied.contains("`web` relies on fd00::2"), "{relied}");
 }
 
 #[test]
-fn internal_is_refused_where_it_would_keep_somebody_in() {
-    let manifest = |networks: &str| {
-        format!(
-            "services:\n  db:\n    image: a\n    networks: [{networks}]\nnetworks:\n  back: {{internal: true}}\n  front:\n"
-        )
+fn a_service_on_anothers_network_is_replaced_with_it_and_publishes_nothing_itself() {
+    let manifest = |more: &str| {
+        format!("services:\n  vpn: {{image: a}}\n  app: {{image: a, network_mode: 'service:vpn'{more}}}\n")
     };
-    let loaded = world().load(manifest("back, front").as_str()).expect("it gets out anyway");
-    assert!(notices(&loaded).contains("`networks.back.internal` has no effect"), "{}", notices(&loaded));
-    let shut_in = refused(&manifest("back"));
-    assert!(shut_in.contains("promises that db cannot reach the outside"), "{shut_in}");
+    let loaded = world().load(manifest("").as_str()).expect("it is valid");
+    let app = loaded.spec.services.values().next().expect("the first by name");
+    assert!(app.depends_on[app.container.isolation.network_of.as_ref().expect("its owner")].restart);
+    assert!(refused(&manifest(", ports: ['80:80']")).contains("move it to `vpn`"));
 }

@@ -162,9 +162,7 @@ fn declared_volumes_and_networks() {
     assert_eq!(
         notices(&loaded),
         "compose.yaml:2:3: no `restart`, so restarted unless they exit with 0: a, b, c\n\
-         compose.yaml:14:1: networks are honoured as names: traffic between them is not separated yet\n\
-         compose.yaml:15:11: `networks.front.driver` has no effect: the cluster has a network of its own\n\
-         compose.yaml:15:27: `networks.front.name` has no effect: the network is known by its key\n"
+         compose.yaml:15:11: `networks.front.driver` has no effect: the cluster has a network of its own\n"
     );
 }
 
@@ -235,7 +233,6 @@ fn restart_policies_of_deploy() {
     assert_eq!(
         notices(&loaded(&format!("services:\n  web:\n    image: a\n{}", indented(keys)))),
         "compose.yaml:4:5: `services.web.restart` has no effect beside `deploy.restart_policy`\n\
-         compose.yaml:6:7: `services.web.deploy.endpoint_mode: vip` is taken as dnsrr: service names resolve to all ready tasks\n\
          compose.yaml:7:24: `services.web.deploy.restart_policy.delay` has no effect: the first restart is at once, later ones back off from 100 ms to 60 s\n\
          compose.yaml:7:35: `services.web.deploy.restart_policy.window` has no effect: failures count until a task was ready for a while\n\
          compose.yaml:7:47: `services.web.deploy.restart_policy.max_attempts` has no effect without `condition: on-failure`: restarts continue with backoff\n\

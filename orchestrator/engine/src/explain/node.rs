@@ -22,7 +22,7 @@ pub fn judge(node: &Node) -> Judgement<NodeState> {
     match node.reachability {
         Reachability::Down { .. } => word(NodeState::Down, "silent for longer than its lease"),
         Reachability::Up if node.conditions.engine_problem.is_empty() => {
-            word(NodeState::Ready, node.conditions.names_problem.clone())
+            word(NodeState::Ready, node.conditions.network_problem.clone())
         }
         Reachability::Up => word(NodeState::Degraded, node.conditions.engine_problem.clone()),
     }
@@ -151,7 +151,7 @@ fn capped(mut lines: Vec<String>, what: &str) -> Vec<String> {
 
 fn conditions(node: &Node) -> Vec<String> {
     let mut lines: Vec<String> =
-        Some(node.conditions.names_problem.clone()).filter(|p| !p.is_empty()).into_iter().collect();
+        Some(node.conditions.network_problem.clone()).filter(|p| !p.is_empty()).into_iter().collect();
     for forward in node.conditions.forwards.iter().filter(|f| !f.problem.is_empty()) {
         lines.push(format!(
             "port {} of {} is not published: {}",

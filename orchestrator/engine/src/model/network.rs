@@ -45,6 +45,14 @@ impl From<ranges::Ranges> for Ranges {
 }
 
 impl Ranges {
+    pub fn nets(&self) -> Option<ranges::Ranges> {
+        let containers = ranges::Cidr::containing(self.containers, self.containers_prefix).ok()?;
+        Some(ranges::Ranges {
+            containers,
+            services: ranges::Cidr::containing(self.services, self.services_prefix).ok()?,
+        })
+    }
+
     /// How many nodes fit.
     pub fn node_count(&self) -> u32 {
         1 << (self.node_prefix.saturating_sub(self.containers_prefix)).min(24)

@@ -10,6 +10,7 @@ use proto::task_state::Phase;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use super::{Rollout, Task, is_default};
@@ -37,6 +38,9 @@ pub struct Service {
     pub created_at: Wall,
     /// Last revision that changed what is wanted.
     pub modified: Revision,
+    /// The service address: given with the first spec that has `connectivity`, and kept from then on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub address: Option<Ipv4Addr>,
 }
 
 impl Service {

@@ -1,7 +1,7 @@
 //! Which nodes can hold a task: each filter says why it says no.
 
-use proto::id::{NodeId, ProjectName, ServiceKey};
-use proto::needs::{self, Lack};
+use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName};
+use proto::needs::{self, Ability, Lack};
 use proto::spec::{Constraint, MountSource, PortSpec, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -64,6 +64,8 @@ pub enum Refusal {
     Lacks(Lack),
     /// It is to be elsewhere than before.
     Avoided,
+    /// The service whose network namespace the task shares has no task on this node.
+    NetworkOwnerElsewhere(ServiceName),
 }
 
 /// What a task of a service asks of a node, worked out once for all nodes.
@@ -149,6 +151,7 @@ pub fn judge(state: &State, ledger: &FreeCapacity, wanted: &TaskRequirements, no
     if let Some(lack) = needs::lack(&wanted.spec.container, &wanted.specs, &node.info.features, &[]) {
         return Err(Refusal::Lacks(lack));
     }
+    network(state, wanted, node)?;
     capacity(ledger, &wanted.spec, node)?;
     if let Some(port) = wanted.host_ports.iter().find(|p| ledger.is_port_taken(id, p)) {
         return Err(Refusal::HostPort(port.published));
@@ -195,6 +198,18 @@ pub fn may_hold(spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
             value: constraint::value_of(node, &broken.attribute).into_owned(),
         }),
     }
+}
+
+fn network(state: &State, wanted: &TaskRequirements, node: &Node) -> Result<(), Refusal> {
+    // An agent of the first release would ignore `internal`.
+    let is_binding = wanted.spec.connectivity.as_ref().is_some_and(|connectivity| connectivity.is_binding());
+    if is_binding && !node.info.features.contains(Ability::LaterContainerKeys.feature()) {
+        return Err(Refusal::Lacks(Lack::Ability(Ability::LaterContainerKeys)));
+    }
+    let Some(service) = wanted.spec.container.isolation.network_of.clone() else { return Ok(()) };
+    let owner = ServiceKey { project: wanted.key.project.clone(), service };
+    let is_here = state.tasks_of(&owner).any(|task| task.node == node.info.id && task.is_wanted());
+    if is_here { Ok(()) } else { Err(Refusal::NetworkOwnerElsewhere(owner.service)) }
 }
 
 fn capacity(ledger: &FreeCapacity, spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
@@ -261,6 +276,7 @@ impl Refusal {
             Refusal::Addresses => "addresses",
             Refusal::Lacks(Lack::Permission(_)) => "policy",
             Refusal::Lacks(Lack::Ability(_)) => "feature",
+            Refusal::NetworkOwnerElsewhere(_) => "network-mode",
             Refusal::Avoided => "avoided",
         })
     }
@@ -297,6 +313,9 @@ impl fmt::Display for Refusal {
             Refusal::VolumeElsewhere(name) => write!(f, "volume `{name}` is on another node"),
             Refusal::VolumeGoing(name) => write!(f, "volume `{name}` is being removed"),
             Refusal::Addresses => write!(f, "its subnet has no free address"),
+            Refusal::NetworkOwnerElsewhere(owner) => {
+                write!(f, "`{owner}`, whose network the service uses, does not run there")
+            }
             Refusal::Lacks(lack) => lack.fmt(f),
             Refusal::Avoided => write!(f, "it is to be elsewhere than before"),
         }

@@ -16,6 +16,7 @@ pub fn violations(state: &State) -> Vec<String> {
     tasks_belong(state, &mut found);
     slots_hold_at_most_one_task_of_a_spec(state, &mut found);
     addresses_are_unique_and_of_the_node(state, &mut found);
+    service_addresses_are_unique(state, &mut found);
     indexes_match(state, &mut found);
     host_ports_are_unique(state, &mut found);
     services_belong(state, &mut found);
@@ -41,6 +42,12 @@ fn tasks_belong(state: &State, found: &mut Vec<String>) {
             found.push(format!("{} has a number that was not given yet", task.id));
         }
     }
+}
+
+fn service_addresses_are_unique(state: &State, found: &mut Vec<String>) {
+    let mut seen = BTreeSet::new();
+    let twice = state.services().filter_map(|service| service.address).filter(|address| !seen.insert(*address));
+    found.extend(twice.map(|address| format!("two services have the address {address}")));
 }
 
 fn slots_hold_at_most_one_task_of_a_spec(state: &State, found: &mut Vec<String>) {

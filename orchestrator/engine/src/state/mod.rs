@@ -29,7 +29,9 @@ use super::model::{
 use super::outcome::Outcome;
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
-pub use versions::{FIRST_RELEASE, IMAGES, NAMES_PROBLEMS, NODE_REMOVAL, PRESENT_WALL, SLOT_VOLUMES, STATE_VERSION};
+pub use versions::{
+    FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, PRESENT_WALL, SLOT_VOLUMES, STATE_VERSION,
+};
 use versions::{FIRST_VERSION, KILLS, RESERVATIONS, SLOW_STARTS};
 
 /// Everything that is true, as of one revision.

@@ -19,7 +19,7 @@ pub(crate) const SLOW_STARTS: u32 = 10;
 /// The version that tells who had to be killed.
 pub(crate) const KILLS: u32 = 10;
 /// The version that knows why a node's containers find no names.
-pub const NAMES_PROBLEMS: u32 = 10;
+pub const NETWORK_CONDITIONS: u32 = 10;
 /// The version in which another reservation makes another task.
 pub(crate) const RESERVATIONS: u32 = 10;
 /// The version whose releases keep the images that they began with.

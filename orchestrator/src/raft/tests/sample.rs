@@ -225,6 +225,17 @@ pub(super) fn project_with_names_as_compose_has_them() -> Command {
     Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false }
 }
 
+pub(super) fn project_with_networks() -> Command {
+    let mut container = ContainerSpec { image: "web:1".to_owned(), ..ContainerSpec::default() };
+    (container.isolation.host_network, container.isolation.network_of) = (true, "vpn".parse().ok());
+    let mut service = ServiceSpec { container: Arc::new(container), ..ServiceSpec::default() };
+    let on = service.connectivity.get_or_insert_default().networks.entry("back".to_owned()).or_default();
+    (on.name, on.external, on.internal) = (Some("proxy".to_owned()), true, true);
+    (on.subnet, on.ipv4_address) = ("10.211.5.0/24".parse().ok(), Some([10, 211, 5, 3].into()));
+    let spec = ProjectSpec { services: [("web".parse().expect("a name"), service)].into(), ..project() };
+    Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false }
+}
+
 /// Commands about nodes that are removed, known since version 10: under the names of their fixtures.
 pub(super) fn commands_of_node_removal() -> Vec<(&'static str, Command)> {
     let (made, expires) = (Wall(1_000), Wall(301_000));

@@ -20,10 +20,13 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
             problem => state.record(subject.clone(), "engine-problem", problem.to_owned()),
         }
     }
-    if known.conditions.names_problem != conditions.names_problem {
-        match conditions.names_problem.as_str() {
-            "" => state.record(subject, "names-found", "its containers find names again".to_owned()),
-            problem => state.record(subject, "names-problem", problem.to_owned()),
+    if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
+        state.record(subject.clone(), "network-repaired", conditions.network_repair.clone());
+    }
+    if known.conditions.network_problem != conditions.network_problem {
+        match conditions.network_problem.as_str() {
+            "" => state.record(subject, "network-usable", "the containers' network works again".to_owned()),
+            problem => state.record(subject, "network-problem", problem.to_owned()),
         }
     }
     for forward in conditions.forwards.iter().filter(|f| !f.problem.is_empty()) {

@@ -10,6 +10,7 @@ use super::{State, done, image, rollout_start};
 use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
 use crate::model::{Deletion, Origin, Project, Release, Service, StopFirst, Volume};
+use crate::networks;
 use crate::outcome::{FieldProblem, Outcome, Rejection, ServiceChange};
 use crate::state::RESERVATIONS;
 use crate::state::versions::HOST_PATHS;
@@ -39,7 +40,10 @@ pub(super) fn put_whole(state: &mut State, present: Option<&Project>, made: Made
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
+    let before = state.clone();
     let services = put_services(state, &spec, next_release(present));
+    give_addresses(state, &spec);
+    notices.extend(networks::notices(&before, state, &spec.name));
     notices.extend(stopping_first(state, &spec, &services));
     notices.extend(starting_empty(state, &spec));
     let name = spec.name.clone();
@@ -93,6 +97,15 @@ fn starting_empty(state: &State, spec: &ProjectSpec) -> Vec<String> {
 
 fn next_release(present: Option<&Project>) -> u64 {
     present.map_or(1, |p| p.release + 1)
+}
+
+/// For a spec that was admitted and whose services are in State.
+pub(super) fn give_addresses(state: &mut State, spec: &ProjectSpec) {
+    for (key, address) in admission::service_addresses::choose(state, spec).unwrap_or_default() {
+        if let Some(service) = state.services.get_mut(&key) {
+            Arc::make_mut(service).address = Some(address);
+        }
+    }
 }
 
 fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u64>) -> Option<Rejection> {
@@ -211,6 +224,7 @@ fn put_service(
     }
     let service = Service {
         uid: present.as_ref().map_or(state.uid(), |p| p.uid),
+        address: present.as_ref().and_then(|p| p.address),
         spec: Arc::new(wanted.clone()),
         volumes,
         generation: present.as_ref().map_or(1, |p| p.generation + u64::from(fresh)),

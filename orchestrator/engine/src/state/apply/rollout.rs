@@ -181,6 +181,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
         restore(state, &service, &back, release);
     }
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
+    project::give_addresses(state, &spec);
     project::put_release(state, Some(&project), spec, Origin::RolledBack { of: back.of, to, cause });
     Ok(())
 }

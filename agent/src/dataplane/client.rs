@@ -1,0 +1,100 @@
+//! The agent's end of the control socket: sends each plan, receives the status, and starts the data plane if none runs.
+
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::protocol::{ControlRequest, DataplaneDir, DataplaneStatus, line};
+use crate::network::plan::NetworkPlan;
+use crate::publish::publish;
+
+const CONNECT_EVERY: Duration = Duration::from_millis(20);
+/// Pause after a data plane could not be started.
+const START_AGAIN: Duration = Duration::from_secs(1);
+const STOP_WITHIN: Duration = Duration::from_secs(20);
+
+type Plans = watch::Receiver<Option<Arc<NetworkPlan>>>;
+
+/// Keeps the data plane supplied, from the first plan on.
+pub async fn run(dir: DataplaneDir, mut plans: Plans, status: watch::Sender<Option<DataplaneStatus>>) {
+    let program = std::env::current_exe().unwrap_or_default();
+    while plans.wait_for(Option::is_some).await.is_ok() {
+        match connect_or_start(&dir, &program).await {
+            Ok(stream) => {
+                let ended = exchange(stream, &program, &mut plans, &status).await;
+                tracing::info!(?ended, "the data plane closed its connection; connecting again");
+                sleep(CONNECT_EVERY).await;
+            }
+            Err(error) => {
+                let failure = format!("cannot start the data plane: {error}; see {}", dir.file("log").display());
+                publish(&status, Some(DataplaneStatus { failure, ..DataplaneStatus::default() }));
+                sleep(START_AGAIN).await;
+            }
+        }
+    }
+}
+
+async fn connect_or_start(dir: &DataplaneDir, program: &Path) -> io::Result<UnixStream> {
+    if let Ok(stream) = UnixStream::connect(dir.socket()).await {
+        return Ok(stream);
+    }
+    let log = std::fs::File::options().create(true).append(true).mode(0o600).open(dir.file("log"))?;
+    let mut command = dir.command(if program.exists() { program } else { Path::new("/proc/self/exe") });
+    // The join token and the socket to the service manager are the agent's alone.
+    command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET");
+    let mut child = command.stdout(log.try_clone()?).stderr(log).spawn()?;
+    loop {
+        sleep(CONNECT_EVERY).await;
+        if let Ok(stream) = UnixStream::connect(dir.socket()).await {
+            return Ok(stream);
+        }
+        if let Some(status) = child.try_wait()? {
+            return Err(io::Error::other(status.to_string()));
+        }
+    }
+}
+
+async fn exchange(
+    mut stream: UnixStream,
+    program: &Path,
+    plans: &mut Plans,
+    status: &watch::Sender<Option<DataplaneStatus>>,
+) -> io::Result<()> {
+    let (incoming, mut outgoing) = stream.split();
+    let send = async {
+        outgoing.write_all(&line(&ControlRequest::Attach { program: program.to_owned() })?).await?;
+        plans.mark_changed();
+        while plans.changed().await.is_ok() {
+            let Some(plan) = plans.borrow_and_update().clone() else { continue };
+            outgoing.write_all(&line(&ControlRequest::Plan(plan))?).await?;
+        }
+        Ok(())
+    };
+    let receive = async {
+        let mut lines = BufReader::new(incoming).lines();
+        while let Some(text) = lines.next_line().await? {
+            publish(status, serde_json::from_str(&text)?);
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = send => ended,
+        ended = receive => ended,
+    }
+}
+
+/// Ends the data plane, if one runs, and waits until its ports are free.
+pub async fn stop(dir: &DataplaneDir) -> io::Result<()> {
+    let Ok(mut stream) = UnixStream::connect(dir.socket()).await else { return Ok(()) };
+    stream.write_all(&line(&ControlRequest::Stop)?).await?;
+    // The connection ends or breaks with the process; either will do.
+    let _ = timeout(STOP_WITHIN, stream.read_to_end(&mut Vec::new())).await?;
+    Ok(())
+}

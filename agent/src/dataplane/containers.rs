@@ -1,0 +1,92 @@
+//! The agent's work inside running containers' network namespaces: setting them up, and watching draining ones for
+//! clients. Entering a namespace needs privileges that the data plane does not have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::assignment::{Assignment, AssignmentSet, Desired};
+use proto::id::TaskId;
+use tokio::sync::watch;
+
+use crate::network::connections::{Connections, has_clients};
+use crate::network::namespace::{self, NamespaceSetup};
+use crate::network::plan::Interface;
+use crate::publish::publish;
+use crate::worker::View;
+
+/// Docker can give a running container another veth, and the host can gain IPv6, without any event.
+const RECHECK_EVERY: Duration = Duration::from_secs(2);
+const CLIENTS_EVERY: Duration = Duration::from_millis(200);
+
+type Accepted = watch::Receiver<Option<Arc<AssignmentSet>>>;
+type Configured = BTreeMap<Ipv4Addr, (NamespaceSetup, Interface)>;
+
+/// Sets up each container once it runs, and publishes how all are plugged in. Never returns.
+pub async fn set_up(
+    mut accepted: Accepted,
+    mut views: watch::Receiver<View>,
+    interfaces: watch::Sender<Option<BTreeMap<Ipv4Addr, Interface>>>,
+) {
+    let mut done = Configured::new();
+    loop {
+        let (set, view) = (accepted.borrow_and_update().clone(), views.borrow_and_update().clone());
+        if let (Some(set), Some(pids), Some(bridge)) = (set, view.pids, view.bridge) {
+            let work = tokio::task::spawn_blocking(move || set_up_missing(done, &set, &pids, &bridge));
+            done = work.await.unwrap_or_default();
+            publish(&interfaces, Some(done.iter().map(|(at, (_, interface))| (*at, interface.clone())).collect()));
+        }
+        tokio::select! {
+            Ok(()) = accepted.changed() => {}
+            Ok(()) = views.changed() => {}
+            () = tokio::time::sleep(RECHECK_EVERY) => {}
+        }
+    }
+}
+
+fn set_up_missing(mut done: Configured, set: &AssignmentSet, pids: &BTreeMap<TaskId, i64>, bridge: &str) -> Configured {
+    let (ports, has_ipv6) = (namespace::host_interfaces(), namespace::host_has_ipv6());
+    let configure = |task: &Assignment| {
+        let (pid, address) = (*pids.get(&task.task)?, task.own_address()?);
+        let disables = |(key, value): (&String, &String)| key.ends_with(".disable_ipv6") && value != "0";
+        let wants_ipv6 = has_ipv6 && !task.container.kernel.sysctls.iter().any(disables);
+        let published = set.forwards.iter().filter(|forward| wants_ipv6 && forward.service == task.service);
+        let ipv6_ports = published.map(|forward| forward.port.target).collect();
+        let setup = NamespaceSetup { pid, address, gateway: set.network.gateway, ipv6_ports };
+        let interface = match done.remove(&address) {
+            Some((before, interface)) if before == setup && ports.contains(&interface.port) => Ok(interface),
+            _ => namespace::set_up(&setup, bridge),
+        };
+        // Not found: the container has just ended.
+        if let Some(error) = interface.as_ref().err().filter(|error| error.kind() != std::io::ErrorKind::NotFound) {
+            tracing::warn!(%error, service = %task.service, "cannot set up a container's network; trying again");
+        }
+        Some((address, (setup, interface.ok()?)))
+    };
+    set.tasks.values().filter_map(configure).collect()
+}
+
+/// Keeps `connections` up to date while any task drains.
+pub async fn watch_clients(mut accepted: Accepted, views: watch::Receiver<View>, connections: Connections) {
+    loop {
+        let set = accepted.borrow_and_update().clone();
+        let drains = |task: &&Assignment| task.desired == Desired::Stop && task.drain_max_ms > task.drain_ms;
+        let draining: Vec<&Assignment> = set.iter().flat_map(|set| set.tasks.values()).filter(drains).collect();
+        let mut connected = BTreeSet::new();
+        for task in &draining {
+            let pid = views.borrow().pids.as_ref().and_then(|pids| pids.get(&task.task).copied());
+            if let Some(pid) = pid
+                && has_clients(pid).await
+            {
+                connected.extend(&task.addresses);
+            }
+        }
+        connections.replace(connected);
+        tokio::select! {
+            Ok(()) = accepted.changed() => {}
+            () = tokio::time::sleep(CLIENTS_EVERY), if !draining.is_empty() => {}
+            else => return,
+        }
+    }
+}

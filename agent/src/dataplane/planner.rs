@@ -1,0 +1,112 @@
+//! Works out the data plane's plan from the node's assignments, the endpoint table and what the worker sees.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::assignment::{Assignment, AssignmentSet};
+use proto::endpoint::EndpointTable;
+use proto::id::TaskId;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::network::plan::{Interface, LocalTask, NetworkPlan};
+use crate::publish::publish;
+use crate::worker::View;
+
+/// How long after its start the new task of an update may refuse connections without its clients noticing.
+const WARM_UP: Duration = Duration::from_secs(30);
+/// How long connections are held back for a task that is replaced. One that still runs after that ignores its stop
+/// signal or takes its time, and serves on until it ends.
+const PAUSE: Duration = Duration::from_secs(3);
+
+/// Publishes a new plan whenever one of its sources changes, until they end.
+pub async fn run(
+    mut accepted: watch::Receiver<Option<Arc<AssignmentSet>>>,
+    mut tables: watch::Receiver<Arc<EndpointTable>>,
+    mut views: watch::Receiver<View>,
+    mut interfaces: watch::Receiver<Option<BTreeMap<Ipv4Addr, Interface>>>,
+    plans: watch::Sender<Option<Arc<NetworkPlan>>>,
+) {
+    let mut updates = Updates::default();
+    // Tasks from before this agent started have had their time.
+    updates.warm_at.extend(accepted.borrow().iter().flat_map(|set| set.tasks.keys()).map(|id| (*id, Instant::now())));
+    loop {
+        let (set, now) = (accepted.borrow_and_update().clone(), Instant::now());
+        if let Some(set) = set {
+            let view = views.borrow_and_update().clone();
+            let (changing, paused) = updates.changing_and_paused(&set, &view, now);
+            let plan = NetworkPlan {
+                cluster: set.cluster,
+                node: set.node,
+                network: set.network,
+                bridge: view.bridge,
+                table: Arc::clone(&tables.borrow_and_update()),
+                own: view.own,
+                forwards: set.forwards.clone(),
+                tasks: local_tasks(&set),
+                interfaces: interfaces.borrow_and_update().clone(),
+                changing,
+                paused,
+            };
+            publish(&plans, Some(Arc::new(plan)));
+        }
+        let deadline = updates.warm_at.values().chain(updates.resume_at.values()).filter(|at| **at > now).min();
+        tokio::select! {
+            Ok(()) = accepted.changed() => {}
+            Ok(()) = tables.changed() => {}
+            Ok(()) = views.changed() => {}
+            Ok(()) = interfaces.changed() => {}
+            () = tokio::time::sleep_until(deadline.copied().unwrap_or(now)), if deadline.is_some() => {}
+            else => return,
+        }
+    }
+}
+
+fn local_tasks(set: &AssignmentSet) -> BTreeMap<TaskId, LocalTask> {
+    let can_spoof = |task: &&Assignment| {
+        let isolation = &task.container.isolation;
+        isolation.privileged || ["ALL", "NET_ADMIN", "NET_RAW"].iter().any(|c| isolation.cap_add.contains(*c))
+    };
+    let spoofers: BTreeSet<Ipv4Addr> = set.tasks.values().filter(can_spoof).filter_map(|t| set.address_of(t)).collect();
+    let local = |task: &Assignment| {
+        let (address, resolvers) = (task.own_address()?, task.container.naming.servers.clone());
+        let can_spoof = spoofers.contains(&address);
+        Some((task.task, LocalTask { service: task.service.clone(), address, resolvers, can_spoof }))
+    };
+    set.tasks.values().filter_map(local).collect()
+}
+
+/// Timers of the tasks that take part in an update.
+#[derive(Debug, Default)]
+struct Updates {
+    warm_at: BTreeMap<TaskId, Instant>,
+    resume_at: BTreeMap<TaskId, Instant>,
+}
+
+impl Updates {
+    fn changing_and_paused(
+        &mut self,
+        set: &AssignmentSet,
+        view: &View,
+        now: Instant,
+    ) -> (BTreeSet<Ipv4Addr>, BTreeSet<Ipv4Addr>) {
+        self.warm_at.retain(|id, _| set.tasks.contains_key(id));
+        self.resume_at.retain(|id, _| set.tasks.contains_key(id));
+        let (mut changing, mut paused) = (BTreeSet::new(), BTreeSet::new());
+        for (id, task) in &set.tasks {
+            if view.pids.as_ref().is_some_and(|running| running.contains_key(id)) {
+                self.warm_at.entry(*id).or_insert(now + WARM_UP);
+            }
+            let is_replaced = set.stops_for_successor(task);
+            if is_replaced || (task.generation > 1 && self.warm_at.get(id).is_none_or(|at| now < *at)) {
+                changing.extend(set.address_of(task));
+            }
+            if is_replaced && now < *self.resume_at.entry(*id).or_insert(now + PAUSE) {
+                paused.extend(task.own_address());
+            }
+        }
+        (changing, paused)
+    }
+}

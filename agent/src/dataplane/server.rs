@@ -1,0 +1,115 @@
+//! The data plane at work: each plan becomes a zone, which the resolver, the forwarder and the kernel's rules follow.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::protocol::DataplaneStatus;
+use crate::dns::resolver::Resolver;
+use crate::dns::zone::Zone;
+use crate::network::forwarder::{Dialer, Forwarder, ReturnPath};
+use crate::network::kernel::{self, Kernel};
+use crate::network::plan::NetworkPlan;
+use crate::network::sockets::Sockets;
+use crate::publish::publish;
+
+/// How often the kernel is compared with the plan, and an address that could not be bound is tried again.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// How often the host's routes are searched for overlaps.
+const OVERLAPS_EVERY: Duration = Duration::from_secs(10);
+
+/// Serves until `stop`, or after a handover until the last connection has ended. `status` is `None` until the first plan
+/// is in effect. Without a `kernel`, only names and ports are served.
+pub async fn serve(
+    mut plans: watch::Receiver<Option<Arc<NetworkPlan>>>,
+    status: watch::Sender<Option<DataplaneStatus>>,
+    kernel: Option<Kernel>,
+    sockets: Sockets,
+    stop: CancellationToken,
+) {
+    let (zone, return_path) = (watch::Sender::default(), watch::Sender::default());
+    let mut resolver = Resolver::new(zone.subscribe(), sockets.clone(), stop.clone());
+    let mut forwarder =
+        Forwarder::new(zone.subscribe(), Dialer(return_path.subscribe()), sockets.clone(), stop.clone());
+    let mut rules = Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None };
+    let mut current: Option<Arc<NetworkPlan>> = None;
+    loop {
+        let latest = plans.borrow_and_update().clone();
+        if let Some(plan) = latest {
+            if current.replace(Arc::clone(&plan)).is_none_or(|before| !Arc::ptr_eq(&before, &plan)) {
+                zone.send_replace(Arc::new(plan.zone()));
+            }
+            let zone = Arc::clone(&zone.borrow());
+            // Rules before ports: a successor must not accept clients before it can pass their addresses on.
+            let mut now = rules.reconcile(&plan, zone).await;
+            if let Err(failure) = resolver.follow(&plan) {
+                now.failure = failure;
+            }
+            now.forwards = forwarder.adjust(&plan.forwards).await;
+            sockets.close_unclaimed();
+            publish(&status, Some(now));
+        }
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => break,
+            () = sockets.handed_over.cancelled() => break,
+            Ok(()) = plans.changed() => {}
+            () = tokio::time::sleep(CHECK_EVERY) => {}
+        }
+    }
+    tokio::join!(resolver.close(), forwarder.close());
+}
+
+/// The kernel's part of the work, and what is reported of it.
+struct Rules {
+    kernel: Option<Kernel>,
+    return_path: watch::Sender<Option<ReturnPath>>,
+    status: DataplaneStatus,
+    repairs: u64,
+    overlaps_at: Option<Instant>,
+}
+
+impl Rules {
+    async fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: Arc<Zone>) -> DataplaneStatus {
+        let Some(mut kernel) = self.kernel.take() else { return DataplaneStatus::default() };
+        let wanted = Arc::clone(plan);
+        let work = tokio::task::spawn_blocking(move || (kernel.reconcile(&wanted, &zone), kernel));
+        let (outcome, kernel) = work.await.unwrap_or_else(|panic| (Err(panic.into()), Kernel::default()));
+        self.kernel = Some(kernel);
+        match outcome {
+            Ok(Some(done)) => self.loaded(plan, &done),
+            Ok(None) => {}
+            Err(error) => {
+                let failure = kernel::advice(&error);
+                if failure != self.status.failure {
+                    tracing::error!("{failure}");
+                }
+                self.status.failure = failure;
+            }
+        }
+        self.status.clone()
+    }
+
+    fn loaded(&mut self, plan: &NetworkPlan, done: &kernel::Reconciled) {
+        let known = plan.tasks.iter().filter(|(_, task)| plan.table.services.contains_key(&task.service));
+        self.status.tasks = known.map(|(id, _)| *id).collect();
+        self.status.paused.clone_from(&plan.paused);
+        self.status.failure.clear();
+        if !done.repaired.is_empty() {
+            self.repairs += 1;
+            let (what, count) = (done.repaired.join(" and "), self.repairs);
+            self.status.repair = format!("another program changed the node's {what}; restored them (repair {count})");
+            tracing::warn!("{}", self.status.repair);
+        }
+        if self.overlaps_at.is_none_or(|at| at.elapsed() >= OVERLAPS_EVERY) {
+            self.overlaps_at = Some(Instant::now());
+            self.status.warning = kernel::overlap(plan, done.bridge_index).unwrap_or_default();
+        }
+        let ipv6 = plan.interfaces.iter().flatten().filter(|(_, i)| i.ipv6).map(|(at, i)| (*at, i.pid)).collect();
+        let path = ReturnPath { containers: plan.network.cidr(), bridge_index: done.bridge_index, ipv6 };
+        publish(&self.return_path, Some(path));
+    }
+}

@@ -1,0 +1,156 @@
+//! Keeps the host's rules and routes equal to the plan, and repairs them when another program changes them.
+//!
+//! All calls block. What is set up here stays when the process ends; only `remove` takes it away.
+
+use std::io;
+use std::sync::Arc;
+
+use netlink_packet_route::AddressFamily;
+use netlink_packet_route::rule::RuleAttribute;
+use proto::assignment::NodeNetwork;
+
+use super::conntrack;
+use super::nftables::{self, Table};
+use super::plan::{NetworkPlan, link_local};
+use super::routes::{self, Link};
+use super::ruleset::{FORWARDER_MARK, Ruleset, ruleset, table_names};
+use crate::dns::zone::Zone;
+
+/// What was last put into the kernel.
+#[derive(Debug, Default)]
+pub struct Kernel {
+    loaded: Option<(Arc<NetworkPlan>, Link, Ruleset)>,
+    /// The nftables generation at which our tables were last known to be right.
+    verified: u32,
+}
+
+/// The outcome of `Kernel::reconcile`.
+#[derive(Debug)]
+pub struct Reconciled {
+    pub bridge_index: u32,
+    /// What another program had changed or removed.
+    pub repaired: Vec<&'static str>,
+}
+
+impl Kernel {
+    /// Returns `None` while the bridge does not exist. Runs no program unless the plan or the host's ruleset changed.
+    pub fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone) -> io::Result<Option<Reconciled>> {
+        let Some(bridge) = plan.bridge.as_deref().map(routes::link_named).transpose()?.flatten() else {
+            return Ok(None);
+        };
+        let had_routes = self.loaded.as_ref().is_some_and(|(old, ..)| old.table.ranges == plan.table.ranges);
+        let mut repaired = Vec::new();
+        if self.reconcile_rules(plan, zone, &bridge)? {
+            repaired.push("nftables rules");
+        }
+        if add_routes(plan, &bridge)? && had_routes {
+            repaired.push("routes");
+        }
+        Ok(Some(Reconciled { bridge_index: bridge.index, repaired }))
+    }
+
+    /// Returns whether the tables had been tampered with.
+    fn reconcile_rules(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone, bridge: &Link) -> io::Result<bool> {
+        let generation = nftables::generation()?;
+        let is_damaged = |rules: &Ruleset| generation != self.verified && !rules.tables.iter().all(Table::is_loaded);
+        let was_damaged = self.loaded.take_if(|(_, _, rules)| is_damaged(rules)).is_some();
+        self.verified = generation;
+        if self.loaded.as_ref().is_some_and(|(old, link, _)| Arc::ptr_eq(old, plan) && link == bridge) {
+            return Ok(false);
+        }
+        let wanted = ruleset(plan, zone, &format!("\"{}\"", bridge.name), &bridge.mac);
+        // Taken out, so that after a failure the next call loads everything.
+        let old = self.loaded.take().filter(|(old, ..)| old.network == plan.network).map(|(_, _, rules)| rules);
+        let script: String = match &old {
+            Some(old) => wanted.tables.iter().zip(&old.tables).map(|(new, old)| new.changes_since(old)).collect(),
+            None => wanted.tables.iter().filter(|table| !table.is_loaded()).map(Table::load).collect(),
+        };
+        if !script.is_empty() {
+            nftables::run(&script)?;
+            self.verified = generation.wrapping_add(1);
+        }
+        if let Some(ranges) = plan.table.ranges
+            && old.is_none_or(|old| !old.backends.is_subset(&wanted.backends))
+        {
+            let is_stale = |dialled, endpoint| {
+                ranges.services.contains(dialled) && !wanted.backends.contains(&(dialled, endpoint))
+            };
+            if let Err(error) = conntrack::delete_stale(is_stale) {
+                tracing::warn!(%error, "cannot delete conntrack entries; UDP clients may keep sending to a removed task");
+            }
+        }
+        self.loaded = Some((Arc::clone(plan), bridge.clone(), wanted));
+        Ok(was_damaged)
+    }
+}
+
+/// Returns whether anything was missing.
+fn add_routes(plan: &NetworkPlan, bridge: &Link) -> io::Result<bool> {
+    let name = &bridge.name;
+    let mut added = routes::set_sysctl(&format!("ipv4/conf/{name}/forwarding"), "1")?;
+    // The host routes between neighbours on purpose. Other interfaces keep sending redirects by their own setting.
+    for interface in [name, "all"] {
+        added |= routes::set_sysctl(&format!("ipv4/conf/{interface}/send_redirects"), "0")?;
+    }
+    if let Some(ranges) = plan.table.ranges {
+        added |= routes::add_link_route(ranges.services, bridge.index)?;
+    }
+    let to_forwarder = |family| {
+        // The subnet's address is a table number that no other cluster on this host has.
+        let table = u32::from(plan.network.subnet);
+        let marked = vec![RuleAttribute::Iifname(name.clone()), RuleAttribute::FwMark(FORWARDER_MARK)];
+        io::Result::Ok(
+            routes::add_local_default(family, bridge.index, table)? | routes::add_rule(family, marked, table)?,
+        )
+    };
+    added |= to_forwarder(AddressFamily::Inet)?;
+    if plan.interfaces.iter().flatten().any(|(_, interface)| interface.ipv6) {
+        routes::add_link_local(bridge, link_local(plan.network.gateway))?;
+        to_forwarder(AddressFamily::Inet6)?;
+    }
+    Ok(added)
+}
+
+/// A warning if the host routes some of the cluster's addresses elsewhere too, as a VPN or an office network does.
+pub fn overlap(plan: &NetworkPlan, bridge_index: u32) -> Option<String> {
+    let ours = [Some(plan.network.cidr()), plan.table.ranges.map(|ranges| ranges.services)];
+    // VPNs that take all traffic do so by 0.0.0.0/1 and 128.0.0.0/1: these count as default routes.
+    let mut others = routes::destinations().ok()?.into_iter().filter(|(net, l)| *l != bridge_index && net.prefix() > 1);
+    let (net, link, range) =
+        others.find_map(|(net, link)| Some((net, link, ours.into_iter().flatten().find(|r| r.overlaps(net))?)))?;
+    let link = routes::link_at(link).ok()??.name;
+    Some(format!(
+        "this host routes {net} over {link}, which overlaps the cluster's {range}, so some addresses of one of them \
+         cannot be reached; remove that route, or create the cluster with another --range"
+    ))
+}
+
+/// Checks that this host can load our rules, and says what to do if not.
+pub fn check_host() -> Result<(), String> {
+    // Addresses for documentation; nothing is committed.
+    let network = NodeNetwork { subnet: [192, 0, 2, 0].into(), prefix: 24, gateway: [192, 0, 2, 1].into() };
+    let plan = NetworkPlan::empty(network);
+    let sample = ruleset(&plan, &Zone::default(), "none0", "02:00:00:00:00:01");
+    let script: String = sample.tables.iter().map(Table::load).collect();
+    nftables::generation().and_then(|_| nftables::dry_run(&script)).map_err(|error| advice(&error))
+}
+
+pub fn advice(error: &io::Error) -> String {
+    let (cause, remedy) = match error.kind() {
+        io::ErrorKind::NotFound => ("`nft` is not installed".to_owned(), "install the package nftables"),
+        io::ErrorKind::PermissionDenied => {
+            (error.to_string(), "run as root with CAP_NET_ADMIN; after an upgrade, run the installer for the new units")
+        }
+        _ => (
+            error.to_string(),
+            "the host needs Linux 5.10 or later with nftables (inet and bridge), nft_nat, nft_numgen and nft_socket",
+        ),
+    };
+    format!("cannot set up the containers' network: {cause}; {remedy}")
+}
+
+/// Removes the node's tables, routes and routing rules.
+pub fn remove(network: &NodeNetwork, bridge: &str) -> io::Result<()> {
+    nftables::run(&table_names(network).map(|table| nftables::removal(&table)).concat())?;
+    routes::remove_all(bridge)
+}

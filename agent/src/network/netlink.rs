@@ -1,0 +1,43 @@
+//! One blocking netlink request and its replies, in the network namespace of the calling thread.
+
+use std::io;
+
+use netlink_packet_core::{
+    NLM_F_ACK, NLM_F_REQUEST, NetlinkDeserializable, NetlinkHeader, NetlinkMessage, NetlinkPayload, NetlinkSerializable,
+};
+use rustix::io::retry_on_intr;
+use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType};
+
+/// The kernel sends a dump in datagrams of at most 32 KiB.
+const DATAGRAM_MAX_BYTES: usize = 64 << 10;
+
+/// Sends `message` and collects the replies. A `protocol` of `None` is rtnetlink.
+pub(super) fn request<M>(protocol: Option<Protocol>, message: M, flags: u16) -> io::Result<Vec<M>>
+where
+    M: NetlinkSerializable + NetlinkDeserializable,
+{
+    let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
+    let mut packet = NetlinkMessage::new(NetlinkHeader::default(), NetlinkPayload::InnerMessage(message));
+    packet.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
+    packet.finalize();
+    let mut bytes = vec![0; packet.buffer_len()];
+    packet.serialize(&mut bytes);
+    rustix::net::send(&socket, &bytes, SendFlags::empty())?;
+
+    let (mut buffer, mut replies) = (vec![0; DATAGRAM_MAX_BYTES], Vec::new());
+    loop {
+        let (received, _) = retry_on_intr(|| rustix::net::recv(&socket, &mut buffer[..], RecvFlags::empty()))?;
+        let mut rest = &buffer[..received];
+        while let Some(length) = rest.first_chunk().map(|length| u32::from_ne_bytes(*length).max(4) as usize) {
+            match NetlinkMessage::<M>::deserialize(rest).map(|reply| reply.payload) {
+                Ok(NetlinkPayload::InnerMessage(reply)) => replies.push(reply),
+                Ok(NetlinkPayload::Error(error)) if error.code.is_some() => return Err(error.to_io()),
+                Ok(NetlinkPayload::Error(_) | NetlinkPayload::Done(_)) => return Ok(replies),
+                Ok(_) => {}
+                // A dump also lists other programs' objects, which may be of kinds that the library does not know.
+                Err(error) => tracing::debug!(%error, "skipped a netlink message"),
+            }
+            rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+        }
+    }
+}

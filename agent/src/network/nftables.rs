@@ -1,0 +1,196 @@
+//! An nftables table as data: the script that loads it, the script from one version to the next, and whether the kernel
+//! holds it. Scripts run through the `nft` program, each as one transaction. What the rules mean is in `ruleset`.
+
+use std::collections::BTreeMap;
+use std::io::{self, Seek, Write};
+use std::process::Command;
+
+use netlink_packet_netfilter::nftables::{GenAttribute, GenMessage, NfTablesMessage};
+use netlink_packet_netfilter::{NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily};
+use proto::digest::short_hash;
+use rustix::fs::MemfdFlags;
+use serde_json::Value;
+
+use super::netlink;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Table {
+    /// Family and name, such as `inet wherry_10_210_0_0`.
+    pub name: String,
+    sets: BTreeMap<String, Set>,
+    chains: BTreeMap<String, Chain>,
+}
+
+/// A set or a map; the values of a set are empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Set {
+    kind: &'static str,
+    elements: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Chain {
+    /// Type, hook and priority of a base chain.
+    hook: Option<&'static str>,
+    rules: Vec<String>,
+}
+
+// === impl Table ===
+
+impl Table {
+    pub(super) fn new(name: String) -> Table {
+        Table { name, ..Table::default() }
+    }
+
+    pub(super) fn set<T: ToString>(&mut self, name: &str, kind: &'static str, keys: impl IntoIterator<Item = T>) {
+        self.map(name, kind, keys.into_iter().map(|key| (key.to_string(), String::new())));
+    }
+
+    pub(super) fn map(&mut self, name: &str, kind: &'static str, pairs: impl IntoIterator<Item = (String, String)>) {
+        self.sets.insert(name.to_owned(), Set { kind, elements: pairs.into_iter().collect() });
+    }
+
+    /// `rules` has one rule a line.
+    pub(super) fn chain(&mut self, name: &str, hook: Option<&'static str>, rules: &str) {
+        let rules = rules.lines().map(str::trim).filter(|rule| !rule.is_empty()).map(str::to_owned).collect();
+        self.chains.insert(name.to_owned(), Chain { hook, rules });
+    }
+
+    /// The script that replaces whatever the kernel has under this name.
+    pub fn load(&self) -> String {
+        format!("{}add table {}\n{}", removal(&self.name), self.name, self.changes_since(&Table::default()))
+    }
+
+    /// The script from `old` to this table; empty if they are equal. Objects are added before, and deleted after, the
+    /// rules and elements that refer to them.
+    pub fn changes_since(&self, old: &Table) -> String {
+        let (table, mut script) = (&self.name, String::new());
+        for (name, set) in self.sets.iter().filter(|(name, _)| !old.sets.contains_key(*name)) {
+            script += &format!("add {} {table} {name} {{ type {}; }}\n", set.keyword(), set.kind);
+        }
+        for (name, chain) in self.chains.iter().filter(|(name, _)| !old.chains.contains_key(*name)) {
+            let hook = chain.hook.map(|hook| format!(" {{ type {hook}; }}")).unwrap_or_default();
+            script += &format!("add chain {table} {name}{hook}\n");
+        }
+        for (name, _) in old.chains.iter().filter(|(name, chain)| self.chains.get(*name) != Some(chain)) {
+            script += &format!("flush chain {table} {name}\n");
+        }
+        for (name, chain) in self.chains.iter().filter(|(name, chain)| old.chains.get(*name) != Some(chain)) {
+            for rule in &chain.rules {
+                // The kernel lists a rule in other words than it was given: the comment is how it is recognised.
+                script += &format!("add rule {table} {name} {rule} comment \"{}\"\n", short_hash(rule));
+            }
+        }
+        let empty = Set::default();
+        for (name, set) in &self.sets {
+            let before = old.sets.get(name).unwrap_or(&empty);
+            let pair = |(key, value): (&String, &String)| match value.as_str() {
+                "" => key.clone(),
+                value => format!("{key} : {value}"),
+            };
+            let deleted: Vec<String> = before.not_in(set).map(|(key, _)| key.clone()).collect();
+            for (verb, elements) in [("delete", deleted), ("add", set.not_in(before).map(pair).collect())] {
+                if !elements.is_empty() {
+                    script += &format!("{verb} element {table} {name} {{ {} }}\n", elements.join(", "));
+                }
+            }
+        }
+        for name in old.chains.keys().filter(|name| !self.chains.contains_key(*name)) {
+            script += &format!("delete chain {table} {name}\n");
+        }
+        for (name, set) in old.sets.iter().filter(|(name, _)| !self.sets.contains_key(*name)) {
+            script += &format!("delete {} {table} {name}\n", set.keyword());
+        }
+        script
+    }
+
+    /// Whether the kernel holds exactly these rules and elements.
+    pub fn is_loaded(&self) -> bool {
+        let listing = nft(&["--json", "list", "table", &self.name], "");
+        listing.ok().and_then(|json| serde_json::from_slice(&json).ok()).is_some_and(|json| self.matches(&json))
+    }
+
+    fn matches(&self, listing: &Value) -> bool {
+        let mut rules: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        let mut sets: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
+        for object in items(&listing["nftables"]) {
+            if let Some(rule) = object.get("rule") {
+                rules.entry(text(&rule["chain"])).or_default().push(text(&rule["comment"]));
+            } else if let Some(set) = object.get("set") {
+                sets.insert(text(&set["name"]), items(&set["elem"]).map(|key| (text(key), String::new())).collect());
+            } else if let Some(map) = object.get("map") {
+                sets.insert(text(&map["name"]), items(&map["elem"]).map(|e| (text(&e[0]), text(&e[1]))).collect());
+            } else if object["chain"]["policy"] == "drop" {
+                return false;
+            }
+        }
+        let hashes = |(name, chain): (&String, &Chain)| (name.clone(), chain.rules.iter().map(short_hash).collect());
+        rules.into_iter().eq(self.chains.iter().filter(|(_, chain)| !chain.rules.is_empty()).map(hashes))
+            && sets.iter().eq(self.sets.iter().map(|(name, set)| (name, &set.elements)))
+    }
+}
+
+impl Set {
+    fn keyword(&self) -> &'static str {
+        if self.kind.contains(':') { "map" } else { "set" }
+    }
+
+    fn not_in<'a>(&'a self, other: &'a Set) -> impl Iterator<Item = (&'a String, &'a String)> {
+        self.elements.iter().filter(|(key, value)| other.elements.get(*key) != Some(value))
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// A value of nft's JSON as it is written in a script.
+fn text(value: &Value) -> String {
+    match value.as_object().and_then(|object| object.iter().next()) {
+        Some((kind, parts)) if kind == "concat" => items(parts).map(text).collect::<Vec<_>>().join(" . "),
+        Some((verdict, Value::Null)) => verdict.clone(),
+        Some((verdict, jump)) => format!("{verdict} {}", text(&jump["target"])),
+        None => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+    }
+}
+
+/// The script that deletes a table, whether or not it exists.
+pub(super) fn removal(table: &str) -> String {
+    format!("add table {table}\ndelete table {table}\n")
+}
+
+pub fn run(script: &str) -> io::Result<()> {
+    nft(&["--file", "-"], script).map(drop)
+}
+
+/// Lets the kernel validate a script without committing it.
+pub(super) fn dry_run(script: &str) -> io::Result<()> {
+    nft(&["--check", "--file", "-"], script).map(drop)
+}
+
+fn nft(arguments: &[&str], script: &str) -> io::Result<Vec<u8>> {
+    // A file, not a pipe: if this process is killed, nft must not commit the half that it has read.
+    let mut input = std::fs::File::from(rustix::fs::memfd_create("ruleset", MemfdFlags::CLOEXEC)?);
+    input.write_all(script.as_bytes())?;
+    input.rewind()?;
+    let packaged = ["/usr/sbin/nft", "/sbin/nft"].into_iter().find(|path| std::path::Path::new(path).exists());
+    let output = Command::new(packaged.unwrap_or("nft")).args(arguments).stdin(input).output()?;
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    let first: String = said.lines().take(2).collect::<Vec<_>>().join(": ").chars().take(300).collect();
+    Err(io::Error::other(format!("nft: {first}")))
+}
+
+/// A number that the kernel raises with each transaction, whoever commits it.
+pub(super) fn generation() -> io::Result<u32> {
+    let header = NetfilterHeader::new(NetfilterProtoFamily::Unspec, 0, 0);
+    let query = NetfilterMessage::new(header, NfTablesMessage::GetGen(GenMessage { attributes: Vec::new() }));
+    let id = |reply: NetfilterMessage| {
+        let NetfilterMessageInner::NfTables(NfTablesMessage::NewGen(reply)) = reply.inner else { return None };
+        reply.attributes.iter().find_map(|a| if let GenAttribute::Id(id) = a { Some(*id) } else { None })
+    };
+    let replies = netlink::request(Some(rustix::net::netlink::NETFILTER), query, 0)?;
+    replies.into_iter().find_map(id).ok_or_else(|| io::Error::other("the kernel did not send its ruleset's generation"))
+}

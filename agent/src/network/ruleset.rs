@@ -1,0 +1,262 @@
+//! The nftables rules of a node: service addresses, separation of networks, no spoofing. Pure; `kernel` loads them.
+//!
+//! The `bridge` table hands packets between containers to the host, so that they pass conntrack and the `inet` table
+//! with or without br_netfilter. Docker's rules only see traffic from its bridge to the same bridge, which every version
+//! allows. Names from manifests appear only as hashes. Reasons: docs/decisions/0019-network-rules.md.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use proto::assignment::NodeNetwork;
+use proto::digest::short_hash;
+use proto::endpoint::OPEN_NETWORK;
+use proto::ranges::Cidr;
+
+use super::nftables::Table;
+use super::plan::NetworkPlan;
+use crate::dns::zone::Zone;
+
+/// The first packet of a connection is marked with this plus the number of the chosen endpoint. Small marks are in common
+/// use for policy routing.
+const ENDPOINT_MARK: u32 = 0x5700_0000;
+/// Marks replies that are addressed to a client of a published port, but belong to the forwarder's socket.
+pub(super) const FORWARDER_MARK: u32 = 0x5800_0000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Ruleset {
+    pub tables: [Table; 2],
+    /// Each service address with each endpoint that it leads to.
+    pub(super) backends: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
+}
+
+/// Named after the subnet, so that a new cluster replaces what a dead one left for the same addresses.
+pub(super) fn table_names(network: &NodeNetwork) -> [String; 2] {
+    ["inet", "bridge"].map(|family| format!("{family} wherry_{}", network.subnet.to_string().replace('.', "_")))
+}
+
+/// The service address that leads every container to itself, for the self-test. No service gets it.
+pub fn echo_address(services: Cidr) -> Ipv4Addr {
+    services.address()
+}
+
+pub fn ruleset(plan: &NetworkPlan, zone: &Zone, bridge: &str, bridge_mac: &str) -> Ruleset {
+    let [mut inet, mut frames] = table_names(&plan.network).map(Table::new);
+    let backends = service_addresses(&mut inet, plan, zone, bridge);
+    let policy = Policy::of(plan);
+    filter_packets(&mut inet, plan, &policy, bridge);
+    filter_frames(&mut frames, plan, &policy, bridge_mac);
+    Ruleset { tables: [inet, frames], backends }
+}
+
+/// Two maps serve all services, so that a change is a few elements however many services there are.
+fn service_addresses(
+    table: &mut Table,
+    plan: &NetworkPlan,
+    zone: &Zone,
+    bridge: &str,
+) -> BTreeSet<(Ipv4Addr, Ipv4Addr)> {
+    let (mut services, mut elements, mut sizes, mut pairs) = (Vec::new(), Vec::new(), BTreeSet::new(), Vec::new());
+    for (key, service) in &plan.table.services {
+        let Some(address) = service.network.address else { continue };
+        let backends = zone.service(key).map(|service| service.backends()).unwrap_or_default();
+        if !backends.is_empty() {
+            sizes.insert(backends.len());
+            services.push((address.to_string(), format!("goto one_of_{}", backends.len())));
+        } else if service.network.expects_endpoint {
+            // The client sends its SYN again, and reaches the next container instead of failing.
+            services.push((address.to_string(), "drop".to_owned()));
+        }
+        for (mark, backend) in (ENDPOINT_MARK..).zip(backends) {
+            elements.push((format!("{address} . {mark}"), backend.to_string()));
+            pairs.push((address, backend));
+        }
+    }
+    table.map("services", "ipv4_addr : verdict", services);
+    table.map("backends", "ipv4_addr . mark : ipv4_addr", elements);
+    table.chain("translate", None, "dnat ip to ip daddr . meta mark map @backends");
+    // The usual sizes are always there: the kernel validates the whole table when a rule is added.
+    for size in sizes.into_iter().chain(1..=8) {
+        let rule = format!("meta mark set numgen random mod {size} offset {ENDPOINT_MARK} goto translate");
+        table.chain(&format!("one_of_{size}"), None, &rule);
+    }
+    let echo = plan.table.ranges.map(|ranges| echo_address(ranges.services));
+    let echo = echo.map(|echo| format!("iifname {bridge} ip daddr {echo} dnat ip to ip saddr")).unwrap_or_default();
+    let rules = format!("iifname {bridge} ip daddr vmap @services\n{echo}");
+    table.chain("dial", Some("nat hook prerouting priority -101"), &rules);
+    table.chain("dial_from_host", Some("nat hook output priority -101"), "ip daddr vmap @services");
+
+    // A task that is balanced onto itself must see another source. The second rule repeats Docker's own, which
+    // `nft flush ruleset` deletes until Docker is restarted.
+    table.set("hairpins", "ipv4_addr . ipv4_addr", plan.tasks.values().map(|t| format!("{0} . {0}", t.address)));
+    let subnet = plan.network.cidr();
+    let rules = format!(
+        "ct status dnat ip saddr . ip daddr @hairpins masquerade
+         iifname {bridge} oifname != {bridge} ip saddr {subnet} masquerade"
+    );
+    table.chain("source_nat", Some("nat hook postrouting priority 110"), &rules);
+    pairs.into_iter().collect()
+}
+
+/// Who may send to each of this node's tasks.
+#[derive(Debug, Default)]
+struct Policy<'a> {
+    /// The networks of each local task.
+    local: BTreeMap<Ipv4Addr, Vec<&'a str>>,
+    /// The tasks, of all nodes, on each network that a local task is on.
+    members: BTreeMap<&'a str, BTreeSet<Ipv4Addr>>,
+    /// Tasks that are not on `OPEN_NETWORK`: local ones, and the others too if a local task is on it.
+    separated: BTreeSet<Ipv4Addr>,
+    internal: BTreeSet<Ipv4Addr>,
+}
+
+impl<'a> Policy<'a> {
+    fn of(plan: &'a NetworkPlan) -> Policy<'a> {
+        let mut policy = Policy::default();
+        for task in plan.tasks.values() {
+            let Some(service) = plan.table.services.get(&task.service) else { continue };
+            let networks: Vec<&str> = service.network.names().collect();
+            for network in &networks {
+                policy.members.entry(network).or_default().insert(task.address);
+            }
+            policy.separated.extend((!networks.contains(&OPEN_NETWORK)).then_some(task.address));
+            policy.internal.extend(service.network.internal.then_some(task.address));
+            policy.local.insert(task.address, networks);
+        }
+        let has_open = policy.members.remove(OPEN_NETWORK).is_some();
+        for service in plan.table.services.values().filter(|service| !service.network.borrowed) {
+            let remote = service.endpoints.iter().filter(|e| e.node != plan.node).flat_map(|e| &e.addresses);
+            let remote = remote.filter_map(|address| if let IpAddr::V4(v4) = address { Some(*v4) } else { None });
+            for network in service.network.names() {
+                policy.members.entry(network).and_modify(|members| members.extend(remote.clone()));
+            }
+            if has_open && !service.network.names().any(|network| network == OPEN_NETWORK) {
+                policy.separated.extend(remote);
+            }
+        }
+        policy
+    }
+
+    /// Adds a set for each network, and a chain for each combination of networks that a local task has.
+    fn write(&self, table: &mut Table, otherwise: &str) {
+        let set_name = |network: &str| format!("network_{}", short_hash(&network));
+        table.set("separated", "ipv4_addr", &self.separated);
+        for (network, members) in &self.members {
+            table.set(&set_name(network), "ipv4_addr", members);
+        }
+        for networks in self.local.values() {
+            let accept = |network: &&str| match *network {
+                OPEN_NETWORK => "ip saddr != @separated accept\n".to_owned(),
+                network => format!("ip saddr @{} accept\n", set_name(network)),
+            };
+            table.chain(&ingress_chain(networks), None, &(networks.iter().map(accept).collect::<String>() + otherwise));
+        }
+    }
+}
+
+fn ingress_chain(networks: &[&str]) -> String {
+    format!("ingress_{}", short_hash(&networks))
+}
+
+fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, bridge: &str) {
+    let (subnet, gateway) = (plan.network.cidr(), plan.network.gateway);
+    // A packet that still has a service address after NAT is for a service without endpoints.
+    let unserved = plan.table.ranges.map(|r| format!("ip daddr {} goto refuse", r.services)).unwrap_or_default();
+    policy.write(table, "goto refuse");
+    let ingress = policy.local.iter().map(|(task, on)| (task.to_string(), format!("goto {}", ingress_chain(on))));
+    table.map("ingress", "ipv4_addr : verdict", ingress);
+    table.set("internal", "ipv4_addr", &policy.internal);
+    table.set("changing", "ipv4_addr", &plan.changing);
+    table.chain("refuse", None, "meta l4proto tcp reject with tcp reset\nreject with icmpx type admin-prohibited");
+
+    // A reset with sequence number 0 answers a SYN. Conntrack forgets the connection on seeing it, so the client's next
+    // SYN is balanced anew.
+    let rules = format!(
+        "iifname != {bridge} accept
+         ip saddr != {subnet} drop
+         tcp sequence 0 tcp flags & rst == rst ip saddr @changing ct status dnat drop
+         ip daddr {subnet} accept
+         ct direction reply socket transparent 1 meta mark set {FORWARDER_MARK}"
+    );
+    table.chain("prerouting", Some("filter hook prerouting priority -90"), &rules);
+    let rules = format!(
+        "iifname {bridge} oifname {bridge} goto between_tasks
+         iifname {bridge} goto outbound
+         oifname {bridge} goto inbound"
+    );
+    table.chain("forward", Some("filter hook forward priority -5"), &rules);
+    // Every packet is checked, not only the first: leaving a network also cuts open connections.
+    let rules = format!(
+        "ip daddr vmap @ingress
+         {unserved}
+         ip daddr {subnet} ip daddr != {} ip saddr @separated goto refuse",
+        subnet.last()
+    );
+    table.chain("between_tasks", None, &rules);
+    table.chain("outbound", None, "ct direction reply accept\nip saddr @internal goto refuse");
+    // What was translated on its way in is for a port that Docker publishes (`mode: host`).
+    let rules = format!(
+        "ct state established,related accept
+         ip saddr {subnet} drop
+         ct status dnat accept
+         ip daddr vmap @ingress"
+    );
+    table.chain("inbound", None, &rules);
+    let rules = format!(
+        "iifname != {bridge} accept
+         ct direction reply accept
+         ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 accept
+         ip saddr @internal goto refuse
+         meta nfproto ipv6 ct state new drop"
+    );
+    table.chain("input", Some("filter hook input priority -5"), &rules);
+    table.chain("output", Some("filter hook output priority -5"), &unserved);
+}
+
+/// This table sees the frames of every bridge on the host. Ours are told by address or port: not all kernels can match a
+/// bridge's name.
+fn filter_frames(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, bridge_mac: &str) {
+    let subnet = plan.network.cidr();
+    let interfaces = || plan.interfaces.iter().flatten();
+    table.set("ports", "ifname", interfaces().map(|(_, interface)| &interface.port));
+    table.set("macs", "ifname . ether_addr", interfaces().map(|(_, i)| format!("{} . {}", i.port, i.mac)));
+    let sources = interfaces().map(|(address, i)| format!("{} . {} . {address}", i.port, i.mac));
+    table.set("sources", "ifname . ether_addr . ipv4_addr", sources);
+    // A container's port is known only a moment after its start. If it could use that moment to spoof, the addresses of
+    // the others are tied to their known ports.
+    let is_at_risk = plan.tasks.values().any(|task| task.can_spoof);
+    table.set("guarded", "ipv4_addr", interfaces().map(|(address, _)| address).filter(|_| is_at_risk));
+    let rules = format!(
+        "meta pkttype other ip saddr {subnet} ip daddr {subnet} meta pkttype set host ether daddr set {bridge_mac}
+         iifname . ether saddr . ip saddr @sources accept
+         iifname . ether saddr . arp saddr ip @sources accept
+         ether type ip6 iifname . ether saddr @macs accept
+         iifname @ports drop
+         ip saddr @guarded drop
+         arp saddr ip @guarded drop"
+    );
+    table.chain("prerouting", Some("filter hook prerouting priority -300"), &rules);
+
+    // Broadcast and multicast are still bridged, to the members of the sender's networks.
+    policy.write(table, "drop");
+    let ingress = interfaces().filter_map(|(address, interface)| {
+        Some((interface.port.clone(), format!("goto {}", ingress_chain(policy.local.get(address)?))))
+    });
+    table.map("ingress", "ifname : verdict", ingress);
+    table.chain("forward", Some("filter hook forward priority 10"), "ether type arp accept\noifname vmap @ingress");
+}
+
+/// The table inside a container: queries to Docker's resolver at 127.0.0.11 go to the node's instead.
+///
+/// That needs `route_localnet`, so the last chain keeps neighbours away from the container's loopback addresses.
+pub(super) fn in_container(gateway: Ipv4Addr) -> Table {
+    let mut table = Table::new("ip wherry".to_owned());
+    let rules = format!(
+        "ip daddr 127.0.0.11 meta l4proto {{ tcp, udp }} th dport 53 dnat to {gateway}
+         ip daddr 127.0.0.11 drop"
+    );
+    table.chain("output", Some("nat hook output priority -110"), &rules);
+    let rule = format!("ip saddr 127.0.0.0/8 ip daddr {gateway} masquerade");
+    table.chain("postrouting", Some("nat hook postrouting priority 90"), &rule);
+    table.chain("prerouting", Some("nat hook prerouting priority -110"), "ip daddr 127.0.0.0/8 iif != lo drop");
+    table
+}

@@ -1,0 +1,94 @@
+//! The answer of `ctl why A B`: whether one service reaches another, and what to do if not.
+
+use proto::endpoint::OPEN_NETWORK;
+use proto::id::{NodeId, ServiceKey};
+use proto::task_state::Phase;
+use std::collections::BTreeSet;
+
+use super::Explanation;
+use crate::model::Service;
+use crate::networks;
+use crate::state::State;
+
+/// `None` if either service does not exist.
+pub fn why(state: &State, from: &ServiceKey, to: &ServiceKey) -> Option<Explanation> {
+    let (caller, callee) = (state.service(from)?, state.service(to)?);
+    let mut detail =
+        [caller, callee].map(|s| format!("networks of {}: {}", s.key, names(state, s).join(", "))).to_vec();
+    let nodes: BTreeSet<NodeId> = state.tasks_of(from).chain(state.tasks_of(to)).map(|task| task.node).collect();
+    let troubled = nodes.iter().filter_map(|id| state.node(*id)).filter(|n| !n.conditions.network_problem.is_empty());
+    detail.extend(troubled.map(|node| format!("node {}: {}", node.info.hostname, node.conditions.network_problem)));
+    let (now, cause, next) = match link(state, caller, callee).and_then(|how| runs(state, caller, callee).map(|()| how))
+    {
+        Ok(how) => {
+            let name = if from.project == to.project {
+                to.service.to_string()
+            } else {
+                format!("{}.{}", to.service, to.project)
+            };
+            let at = callee.address.map(|address| format!(" and at {address}")).unwrap_or_default();
+            let next = "if a connection still fails, check the port, and that the program listens on 0.0.0.0";
+            (format!("{from} reaches {to} as `{name}`{at}"), how, next.to_owned())
+        }
+        Err((cause, next)) => (format!("{from} does not reach {to}"), cause, next),
+    };
+    Some(Explanation { now, cause, next, detail })
+}
+
+/// A cause and its remedy.
+type Obstacle = (String, String);
+
+/// The networks of a service as people are shown them; `none` and `host` as in Docker.
+pub fn names(state: &State, service: &Service) -> Vec<String> {
+    match &service.spec.container.isolation {
+        isolation if isolation.no_network => vec!["none".to_owned()],
+        isolation if isolation.host_network => vec!["host".to_owned()],
+        _ => networks::of(state, service).into_keys().filter(|network| network != OPEN_NETWORK).collect(),
+    }
+}
+
+/// What connects the two according to their manifests.
+fn link(state: &State, caller: &Service, callee: &Service) -> Result<String, Obstacle> {
+    if let Some(alone) = [caller, callee].into_iter().find(|s| s.spec.container.isolation.no_network) {
+        return Err((format!("{} has `network_mode: none`", alone.key), "remove that, and apply".to_owned()));
+    }
+    if caller.spec.container.isolation.host_network {
+        return Ok(format!("{} is on the host's network, which reaches every container", caller.key));
+    }
+    if callee.spec.container.isolation.host_network
+        && networks::is_internal(networks::owner(state, caller), &networks::internal(state))
+    {
+        let cause = format!("all networks of {} are internal, and {} is on the host's", caller.key, callee.key);
+        return Err((cause, format!("add a network that is not internal to {}", caller.key)));
+    }
+    let theirs = networks::of(state, callee);
+    match networks::of(state, caller).into_keys().rfind(|network| theirs.contains_key(network)) {
+        Some(open) if open == OPEN_NETWORK => Ok("both were applied before networks were separated".to_owned()),
+        Some(network) => Ok(format!("both are on network {network}")),
+        None => Err((
+            "they share no network".to_owned(),
+            match caller.key.project == callee.key.project {
+                true => "list the same network under `networks` of both, and apply".to_owned(),
+                false => {
+                    "declare the same network with `external: true` in both files, put both on it, and apply".to_owned()
+                }
+            },
+        )),
+    }
+}
+
+fn runs(state: &State, caller: &Service, callee: &Service) -> Result<(), Obstacle> {
+    let nodes = |service: &Service| -> BTreeSet<NodeId> {
+        let running = state.tasks_of(&service.key).filter(|task| task.status.phase == Phase::Running);
+        running.map(|task| task.node).filter(|id| state.node(*id).is_some_and(|node| node.is_up())).collect()
+    };
+    let (here, there) = (nodes(caller), nodes(callee));
+    if there.is_empty() {
+        return Err((format!("no container of {} is running", callee.key), format!("see `ctl why {}`", callee.key)));
+    }
+    if let Some(node) = here.difference(&there).find_map(|id| state.node(*id)) {
+        let cause = format!("{} does not run on {}, and nodes are not connected", callee.key, node.info.hostname);
+        return Err((cause, "place both on one node with `deploy.placement`, or use a published port".to_owned()));
+    }
+    Ok(())
+}

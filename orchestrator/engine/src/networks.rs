@@ -1,0 +1,138 @@
+//! Which networks a service is on, by their names in the cluster, and so which services reach each other.
+
+use proto::endpoint::OPEN_NETWORK;
+use proto::id::{ProjectName, ServiceKey};
+use proto::spec::{EndpointMode, NetworkAttachment, ServiceSpec};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::model::Service;
+use super::state::State;
+
+/// Most names listed in one notice.
+const LISTED_MAX: usize = 8;
+
+/// The networks that a spec names: the manifest's key, and the settings.
+fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &NetworkAttachment)> {
+    const PLAIN: &NetworkAttachment =
+        &NetworkAttachment { name: None, external: false, internal: false, subnet: None, ipv4_address: None };
+    let keys = spec.networks.iter().map(String::as_str).chain(spec.networks.is_empty().then_some("default"));
+    keys.map(|key| (key, spec.connectivity.as_ref().and_then(|c| c.networks.get(key)).unwrap_or(PLAIN)))
+}
+
+/// The service whose network namespace this one uses: another for `network_mode: service:NAME`, else itself.
+pub fn owner<'a>(state: &'a State, service: &'a Service) -> &'a Service {
+    let named = service.spec.container.isolation.network_of.clone();
+    let key = named.map(|name| ServiceKey { project: service.key.project.clone(), service: name });
+    key.and_then(|key| state.service(&key)).map_or(service, |owner| owner)
+}
+
+/// A service's networks, each with the service's aliases there.
+pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>> {
+    let (project, spec) = (&service.key.project, &service.spec);
+    let container = &spec.container;
+    let everywhere = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());
+    // A service on the host's network is found by all of its project.
+    let sources: Vec<&Service> = match container.isolation.host_network {
+        true => state.services_of(project).map(|service| &**service).collect(),
+        false => vec![owner(state, service)],
+    };
+    let mut networks: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (key, on) in sources.into_iter().flat_map(|source| attachments(&source.spec)) {
+        let aliases = spec.aliases.get(key).into_iter().flatten().cloned().chain(everywhere.clone());
+        networks.entry(on.name_in_cluster(project, key)).or_default().extend(aliases);
+    }
+    networks.extend(spec.connectivity.is_none().then(|| (OPEN_NETWORK.to_owned(), BTreeSet::new())));
+    networks
+}
+
+/// The networks that some project declares as internal.
+pub fn internal(state: &State) -> BTreeSet<String> {
+    let of_service = |service: &Service| -> Vec<String> {
+        let internal = attachments(&service.spec).filter(|(_, on)| on.internal);
+        internal.map(|(key, on)| on.name_in_cluster(&service.key.project, key)).collect()
+    };
+    state.services().flat_map(|service| of_service(service)).collect()
+}
+
+/// Whether none of a service's networks has a way out. Another project's word counts only for `external` networks.
+pub fn is_internal(service: &Service, internal: &BTreeSet<String>) -> bool {
+    attachments(&service.spec).all(|(key, on)| {
+        on.internal || on.external && internal.contains(&on.name_in_cluster(&service.key.project, key))
+    })
+}
+
+/// What an apply of `project` changes for the network, that its author may not expect.
+pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> Vec<String> {
+    let (mut notices, mut now_vip) = (Vec::new(), Vec::new());
+    // Worked out only if the networks of a service change.
+    let mut everybody = None;
+    for service in after.services_of(project).filter(|service| !service.removing) {
+        let Some(connectivity) = &service.spec.connectivity else { continue };
+        let old = before.service(&service.key);
+        let (was_on, is_on) = (old.map(|old| of(before, old)).unwrap_or_default(), of(after, service));
+        let is_first_vip = was_on.contains_key(OPEN_NETWORK) && connectivity.endpoint_mode == EndpointMode::Vip;
+        now_vip.extend(is_first_vip.then(|| service.key.service.to_string()));
+        if was_on == is_on || old.is_none() && connectivity.networks.is_empty() {
+            continue;
+        }
+        let everybody = everybody.get_or_insert_with(|| memberships(before, after));
+        let others = || everybody.iter().filter(|other| *other.key != service.key);
+        let cut = others().filter(|other| meet(&was_on, &other.before) && !meet(&is_on, &other.after));
+        let (name, cut) = (&service.key.service, listed(cut.map(|other| other.key.to_string()).collect()));
+        if !cut.is_empty() {
+            notices.push(format!(
+                "service `{name}` no longer reaches {cut}: they share no network; to keep that, put both on one (between \
+                 projects with `external: true`)"
+            ));
+        }
+        notices.extend(others().find_map(|other| clash(&service.key, &is_on, other)));
+    }
+    if !now_vip.is_empty() {
+        notices.push(format!(
+            "each of these names now resolves to one stable address: {}; a program that needs every container's address \
+             (Prometheus' `dns_sd_configs`) must ask for `tasks.NAME`, or write `deploy.endpoint_mode: dnsrr`",
+            listed(now_vip)
+        ));
+    }
+    notices
+}
+
+type Networks = BTreeMap<String, BTreeSet<String>>;
+
+struct Membership<'a> {
+    key: &'a ServiceKey,
+    before: Networks,
+    after: Networks,
+}
+
+fn memberships<'a>(before: &State, after: &'a State) -> Vec<Membership<'a>> {
+    let earlier = |key| before.service(key).map(|old| of(before, old)).unwrap_or_default();
+    let staying = after.services().filter(|service| !service.removing);
+    staying.map(|s| Membership { key: &s.key, before: earlier(&s.key), after: of(after, s) }).collect()
+}
+
+fn meet(one: &Networks, other: &Networks) -> bool {
+    one.keys().any(|network| other.contains_key(network))
+}
+
+/// A notice if a service of another project has one of this service's names on a network that both are on.
+fn clash(key: &ServiceKey, networks: &Networks, other: &Membership<'_>) -> Option<String> {
+    let names = |key: &ServiceKey, aliases: &BTreeSet<String>| -> BTreeSet<String> {
+        aliases.iter().cloned().chain([key.service.in_dns().to_string()]).collect()
+    };
+    networks.iter().filter(|_| other.key.project != key.project).find_map(|(network, aliases)| {
+        let theirs = names(other.key, other.after.get(network)?);
+        let name = names(key, aliases).into_iter().find(|name| theirs.contains(name))?;
+        Some(format!(
+            "`{name}` on network `{network}` is also a name of {}; each project finds its own, others should ask for \
+             `{name}.{}`",
+            other.key, key.project
+        ))
+    })
+}
+
+fn listed(mut names: Vec<String>) -> String {
+    let more = names.len().saturating_sub(LISTED_MAX);
+    names.truncate(LISTED_MAX);
+    names.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() }
+}

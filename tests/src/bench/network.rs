@@ -1,0 +1,193 @@
+//! Throughput, connections and DNS answers between containers, beside a plain Docker network on a host without our
+//! rules; published ports; and the time to load and change the rules. Needs iperf3, wrk, nginx and dnsperf.
+//!
+//! `WHERRY_OLD_PROGRAM` names the `wherry` of an earlier commit, to compare published ports with.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::Instant;
+
+use agent::network::nftables::{self, Table};
+use agent::network::plan::NetworkPlan;
+use agent::network::ruleset::ruleset;
+use proto::assignment::NodeNetwork;
+use proto::endpoint::{Endpoint, EndpointState, ServiceEndpoints, ServiceNetwork};
+use proto::id::{NodeId, ServiceKey, Slot, TaskId};
+
+use super::report::{Report, Values};
+use crate::docker::dev::{project, service};
+use crate::docker::host::Host;
+use crate::docker::netns::Netns;
+use crate::docker::{IMAGE, until_true};
+
+const ROUNDS: usize = 5;
+
+/// What is measured, its unit, and the script that prints it for the address in `$to`.
+pub(super) type Meter = (&'static str, &'static str, &'static str);
+pub(super) const THROUGHPUT: Meter = ("throughput", "Mbit/s", "iperf3 -c $to -t 2 -f m | awk '/receiver/ {print $7}'");
+const CONNECTIONS: Meter =
+    ("connections", "/s", "wrk -t 1 -c 16 -d 2 -H 'Connection: close' http://$to/ | awk '/^Requests/ {print $2}'");
+const ANSWERS: Meter =
+    ("DNS answers", "/s", "yes 'web A' | dnsperf -s $to -l 2 -c 8 -q 100 | awk '/Queries per second/ {print $4}'");
+
+pub fn run(report: &mut Report) {
+    report.part("network: one host");
+    rules(report);
+    let (host, outside, _servers) = cluster(Host::bare());
+    let (client, web, vip) = (host.task("p-client-1"), host.task("p-web-1"), host.service_address("p/web"));
+
+    let plain = Host::bare();
+    plain.engine.docker(&["network", "create", "--subnet", "10.254.0.0/24", "plain"]);
+    let [plain_web, plain_client] = ["web", "client"].map(|name| {
+        plain.engine.docker(&[
+            "run",
+            "-d",
+            "--network",
+            "plain",
+            "--name",
+            name,
+            "--entrypoint",
+            "sleep",
+            IMAGE,
+            "9000",
+        ]);
+        namespace_of(&plain, name)
+    });
+    let _plain_servers = LoadServers::start(&plain_web);
+    for meter in [THROUGHPUT, CONNECTIONS] {
+        for (how, to) in [("to a task's address", web.address), ("to a service address", vip)] {
+            compare(report, meter, (how, &client.net, to), ("a Docker network", &plain_client, [10, 254, 0, 2].into()));
+        }
+    }
+    let resolver = [127, 0, 0, 11].into();
+    compare(report, ANSWERS, ("at 127.0.0.11", &client.net, resolver), ("Docker's resolver", &plain_client, resolver));
+
+    if let Some(program) = std::env::var_os("WHERRY_OLD_PROGRAM") {
+        let mut earlier = Host::bare();
+        earlier.program = program.into();
+        let (_earlier, beside, _servers) = cluster(earlier);
+        let to = [198, 51, 100, 1].into();
+        for meter in [THROUGHPUT, CONNECTIONS] {
+            compare(report, meter, ("through a published port", &outside, to), ("the earlier build", &beside, to));
+        }
+    }
+}
+
+/// A cluster with a client and a server, and another machine beside it.
+fn cluster(host: Host) -> (Host, Netns, LoadServers) {
+    host.ctl(&["cluster", "init", "--listen", "127.0.0.1", "--dir", &host.path("")]).expect(0);
+    let web = service("web", "exec sleep 9000", "    ports: ['80:80', '5201:5201']\n");
+    host.apply(&project("p", &[service("client", "exec sleep 9000", ""), web]));
+    let outside = Netns::empty();
+    host.net.sh(&format!(
+        "ip link add out up type veth peer name out netns {}; ip addr add 198.51.100.1/24 dev out",
+        outside.path()
+    ));
+    outside.sh("ip link set out up; ip addr add 198.51.100.9/24 dev out");
+    let servers = LoadServers::start(&namespace_of(&host, "p-web-1"));
+    (host, outside, servers)
+}
+
+pub(super) fn namespace_of(host: &Host, container: &str) -> Netns {
+    Netns::of_process(host.engine.docker(&["inspect", "-f", "{{.State.Pid}}", container]).parse().expect("it runs"))
+}
+
+/// Measures both sides in turns; a side is its name, the client and the server's address.
+pub(super) fn compare(
+    report: &Report,
+    (what, unit, script): Meter,
+    ours: (&str, &Netns, IpAddr),
+    theirs: (&str, &Netns, IpAddr),
+) {
+    let measure = |(_, client, to): (&str, &Netns, IpAddr)| -> f64 {
+        client.sh(&format!("to={to}; {script}")).trim().parse().expect("the tool prints a number")
+    };
+    let (our, their): (Vec<f64>, Vec<f64>) = (0..ROUNDS).map(|_| (measure(ours), measure(theirs))).unzip();
+    report.against(&format!("{what} {}", ours.0), &Values::of(our), theirs.0, &Values::of(their), unit);
+}
+
+/// iperf3 and nginx in a namespace, until this is dropped.
+pub(super) struct LoadServers([Child; 2], #[expect(dead_code, reason = "nginx's directory")] tempfile::TempDir);
+
+impl LoadServers {
+    pub(super) fn start(net: &Netns) -> LoadServers {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let config = "daemon off; master_process off; pid pid; events {} http { access_log off; server { listen 80; return 204; } }";
+        std::fs::write(dir.path().join("conf"), config).expect("a writable directory");
+        let start = |line: &str| {
+            net.enter(|| Command::new("sh").args(["-c", line]).current_dir(&dir).stdout(Stdio::null()).spawn())
+                .expect("sh")
+        };
+        let servers = LoadServers(["exec iperf3 -s", "exec nginx -p . -e stderr -c conf"].map(start), dir);
+        until_true("iperf3 and nginx listen", || {
+            net.sh("ss -Hltn 'sport = :80 or sport = :5201'").lines().count() == 2
+        });
+        servers
+    }
+}
+
+impl Drop for LoadServers {
+    fn drop(&mut self) {
+        for server in &mut self.0 {
+            let _ = server.kill().and_then(|()| server.wait());
+        }
+    }
+}
+
+fn rules(report: &Report) {
+    let milliseconds = |act: &dyn Fn()| {
+        let begun = Instant::now();
+        act();
+        begun.elapsed().as_secs_f64() * 1e3
+    };
+    let [many, few] = [5_000, 50].map(|services| {
+        let (before, after) = (rules_of(services, 5), rules_of(services, 4));
+        let (load, change) = (before.iter().map(Table::load).collect::<String>(), after[0].changes_since(&before[0]));
+        let commit = |script: &String| milliseconds(&|| nftables::run(script).expect("the kernel takes it"));
+        let rounds = [(); ROUNDS].map(|()| {
+            Netns::empty().enter(|| {
+                [
+                    commit(&load),
+                    commit(&change),
+                    milliseconds(&|| drop(rules_of(services, 4)[0].changes_since(&before[0]))),
+                ]
+            })
+        });
+        [0, 1, 2].map(|at| Values::of(rounds.iter().map(|round| round[at]).collect::<Vec<_>>()))
+    });
+    for (at, what) in ["loading the rules", "committing one change", "working out names and rules"].iter().enumerate() {
+        report.against(&format!("{what}, 5 000 services of 5 tasks"), &many[at], "50 services", &few[at], "ms");
+    }
+}
+
+/// A node's rules for so many services of five tasks on other nodes; the first service has `tasks_of_first`.
+pub fn rules_of(services: u32, tasks_of_first: u32) -> [Table; 2] {
+    let mut plan =
+        NetworkPlan::empty(NodeNetwork { subnet: [10, 210, 0, 0].into(), prefix: 24, gateway: [10, 210, 0, 1].into() });
+    let table = Arc::make_mut(&mut plan.table);
+    table.ranges = proto::ranges::choose_range(&[], 16);
+    for n in 0..services {
+        let endpoint = |slot: u32| Endpoint {
+            task: TaskId((n * 5 + slot).into()),
+            slot: Slot(slot),
+            node: NodeId(1),
+            addresses: vec![Ipv4Addr::from(0x0ad2_0100 + n * 5 + slot).into()],
+            state: EndpointState::Ready,
+            incarnation: 1,
+            sequence: 1,
+        };
+        let key = ServiceKey {
+            project: format!("p{}", n / 10).parse().expect("a name"),
+            service: format!("s{n}").parse().expect("a name"),
+        };
+        let network = ServiceNetwork {
+            address: Some(Ipv4Addr::from(0x0ad3_0001 + n)),
+            aliases: [(format!("{}_default", key.project), [].into())].into(),
+            ..ServiceNetwork::default()
+        };
+        let endpoints = (1..=if n == 0 { tasks_of_first } else { 5 }).map(endpoint).collect();
+        table.services.insert(key, ServiceEndpoints { endpoints, network, ..ServiceEndpoints::default() });
+    }
+    ruleset(&plan, &plan.zone(), "wh0", "02:00:00:00:00:01").tables
+}

@@ -1,0 +1,13 @@
+//! Promise: containers get the network that their Compose file describes. One file for each part of that.
+//!
+//! Each test has hosts and engines of its own: the machine's rules are not touched.
+
+mod agent_away;
+mod docker_rules;
+mod many_services;
+mod modes;
+mod published_ports;
+mod repair;
+mod separation;
+mod setup;
+mod updates;
