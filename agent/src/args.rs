@@ -5,6 +5,7 @@ use proto::needs::Permission;
 use std::path::PathBuf;
 
 use crate::config::Config;
+use crate::fingerprint::Advertised;
 use crate::identity::Join;
 use crate::session::Door;
 use crate::watchdog::Watchdog;
@@ -51,6 +52,12 @@ pub struct Args {
     /// host-network; by default nothing
     #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',')]
     pub allow: Vec<Permission>,
+    /// The name of this node [default: the host's name, with a suffix if that is taken]
+    #[arg(long, value_name = "NAME", value_parser = proto::node::node_name)]
+    pub name: Option<String>,
+    /// The private address at which other nodes reach this one [default: the one that leads to the servers]
+    #[arg(long, value_name = "IP")]
+    pub advertise_ip: Option<std::net::Ipv4Addr>,
 }
 
 impl From<Args> for Config {
@@ -63,6 +70,7 @@ impl From<Args> for Config {
             data_dir: args.data_dir,
             door,
             docker: args.docker,
+            advertised: Advertised { name: args.name, address: args.advertise_ip },
             labels: args.labels.into_iter().collect(),
             allow: args.allow.into_iter().collect(),
             pulse: Watchdog::default(),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use tokio_util::sync::CancellationToken;
 
 use crate::files::FilesError;
+use crate::fingerprint::Advertised;
 use crate::identity::IdentityError;
 use crate::ledger::LedgerError;
 use crate::runtime::RuntimeError;
@@ -21,6 +22,7 @@ pub struct Config {
     pub docker: String,
     /// The operator's labels of this node.
     pub labels: BTreeMap<String, String>,
+    pub advertised: Advertised,
     /// Privileges that containers on this node may request (`--allow`); none by default.
     pub allow: BTreeSet<Permission>,
     /// Ticked by each iteration of the worker loop.

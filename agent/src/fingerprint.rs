@@ -3,25 +3,37 @@
 //! They do not identify the node; the node id does.
 
 use proto::id::NodeId;
-use proto::node::{FEATURE_PREPARE, NodeInfo};
+use proto::node::{FEATURE_OVERLAY, FEATURE_PREPARE, NodeInfo};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use crate::runtime::EngineInfo;
 
+/// Facts that the operator states, instead of leaving them to be found out.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Advertised {
+    pub name: Option<String>,
+    pub address: Option<Ipv4Addr>,
+}
+
 /// While Docker is unreachable (`engine` is `None`), the engine version is empty and capacity comes from the host.
-pub fn fingerprint(id: NodeId, engine: Option<&EngineInfo>, labels: &BTreeMap<String, String>) -> NodeInfo {
+pub fn fingerprint(
+    id: NodeId,
+    engine: Option<&EngineInfo>,
+    labels: &BTreeMap<String, String>,
+    advertised: &Advertised,
+) -> NodeInfo {
     let host_cpus = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
     NodeInfo {
         id,
-        hostname: hostname(),
+        hostname: advertised.name.clone().unwrap_or_else(hostname),
         agent_version: env!("CARGO_PKG_VERSION").into(),
         engine_version: engine.map(|e| e.version.clone()).unwrap_or_default(),
         os: engine.map_or_else(|| std::env::consts::OS.into(), |e| e.os.clone()),
         arch: engine.map_or_else(|| std::env::consts::ARCH.into(), |e| e.arch.clone()),
         cpu_millis: engine.map_or(host_cpus, |e| e.cpus) * 1_000,
         memory_bytes: engine.map_or_else(host_memory, |e| e.memory_bytes),
-        addresses: outward_address().into_iter().collect(),
+        addresses: advertised.address.map(IpAddr::V4).into_iter().collect(),
         labels: labels.clone(),
         features: features(engine),
     }
@@ -30,7 +42,7 @@ pub fn fingerprint(id: NodeId, engine: Option<&EngineInfo>, labels: &BTreeMap<St
 /// The features of Docker and of this agent, as advertised to the scheduler.
 fn features(engine: Option<&EngineInfo>) -> BTreeSet<String> {
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
-    features.insert(FEATURE_PREPARE.to_owned());
+    features.extend([FEATURE_PREPARE, FEATURE_OVERLAY].map(str::to_owned));
     features
 }
 
@@ -43,11 +55,15 @@ fn host_memory() -> u64 {
     (info.totalram as u64).saturating_mul(u64::from(info.mem_unit))
 }
 
-/// The address of the interface with the default route. Connecting a UDP socket sends nothing.
-fn outward_address() -> Option<IpAddr> {
-    let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    socket.connect("198.51.100.1:9").ok()?;
-    socket.local_addr().ok().map(|addr| addr.ip())
+/// This host's address on the route to the servers, or else on its default route. Connecting a UDP socket sends nothing.
+pub fn address_towards(servers: &[String]) -> Option<Ipv4Addr> {
+    let source = |to: &str| {
+        let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
+        socket.connect(to.parse::<SocketAddr>().ok()?).ok()?;
+        let SocketAddr::V4(local) = socket.local_addr().ok()? else { return None };
+        Some(*local.ip()).filter(|address| !address.is_loopback())
+    };
+    servers.iter().map(String::as_str).chain(["198.51.100.1:9"]).find_map(source)
 }
 
 #[cfg(test)]
@@ -56,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_host_without_an_engine_still_has_figures() {
-        let info = fingerprint(NodeId(1), None, &BTreeMap::new());
+        let info = fingerprint(NodeId(1), None, &BTreeMap::new(), &Advertised::default());
         assert!(!info.hostname.is_empty() && info.cpu_millis >= 1_000 && info.memory_bytes > 1 << 20);
         assert_eq!(info.engine_version, "");
     }

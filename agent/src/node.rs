@@ -110,6 +110,8 @@ async fn run_with(
         link,
         node,
         labels: config.labels,
+        advertised: config.advertised,
+        servers: ledger.servers()?,
         ledger: Arc::clone(&ledger),
         accepted,
         endpoints,

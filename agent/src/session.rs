@@ -25,7 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::fingerprint::fingerprint;
+use crate::fingerprint::{Advertised, address_towards, fingerprint};
 use crate::identity;
 use crate::ledger::Ledger;
 use crate::log_streams::LogStreams;
@@ -84,7 +84,13 @@ pub struct Session {
     /// The worker's published state.
     pub view: watch::Receiver<View>,
     pub logs: LogStreams,
+    pub advertised: Advertised,
+    /// `HOST:PORT` of the servers. The route to them decides which of this host's addresses other nodes use.
+    pub servers: Vec<String>,
 }
+
+/// The inputs of the node's fingerprint that can change while the agent runs.
+type Facts = (Option<EngineInfo>, Advertised);
 
 impl Session {
     /// Keeps a session open until `stop`, reconnecting with backoff.
@@ -123,10 +129,11 @@ impl Session {
 
     async fn hold(&mut self, intake: &Intake) -> SessionError {
         let (out, outgoing) = mpsc::channel(OUTGOING_MAX);
-        let opened = tokio::time::timeout(self.link.welcome_within(), self.open(&out, outgoing)).await;
+        let facts = self.facts();
+        let opened = tokio::time::timeout(self.link.welcome_within(), self.open(&facts, &out, outgoing)).await;
         let opened = opened.unwrap_or_else(|_| Err(SessionError::NoWelcome { door: self.link.address() }));
         match opened {
-            Ok(incoming) => Connection::new(self, intake, out).carry(incoming).await,
+            Ok(incoming) => Connection::new(self, intake, out, facts).carry(incoming).await,
             Err(error) => {
                 self.link.pass_over();
                 error
@@ -134,15 +141,21 @@ impl Session {
         }
     }
 
+    fn facts(&self) -> Facts {
+        let address = self.advertised.address.or_else(|| address_towards(&self.servers));
+        (self.view.borrow().engine.clone(), Advertised { address, ..self.advertised.clone() })
+    }
+
     /// Connects and performs the handshake.
     async fn open(
         &mut self,
+        facts: &Facts,
         out: &mpsc::Sender<v1::AgentMessage>,
         outgoing: mpsc::Receiver<v1::AgentMessage>,
     ) -> Result<Streaming<v1::ServerMessage>, SessionError> {
         let known = self.accepted.borrow().as_ref().map(|set| (set.cluster, set.epoch));
         let mine = hello(known.map(|k| k.0), known.map_or(Epoch(0), |k| k.1));
-        let node = fingerprint(self.node, self.view.borrow().engine.as_ref(), &self.labels);
+        let node = fingerprint(self.node, facts.0.as_ref(), &self.labels, &facts.1);
         let wants_join_token = self.wants_token().await;
         let said = v1::AgentHello { hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
         let connect = |cause: String| SessionError::Connect { door: self.link.address(), cause };
@@ -244,14 +257,18 @@ struct Connection<'a> {
     heartbeats: u64,
     begun: Instant,
     pace: Pace,
-    engine_told: Option<EngineInfo>,
+    facts_sent: Facts,
 }
 
 impl<'a> Connection<'a> {
-    fn new(session: &'a mut Session, intake: &'a Intake, out: mpsc::Sender<v1::AgentMessage>) -> Connection<'a> {
-        let engine_told = session.view.borrow().engine.clone();
+    fn new(
+        session: &'a mut Session,
+        intake: &'a Intake,
+        out: mpsc::Sender<v1::AgentMessage>,
+        facts_sent: Facts,
+    ) -> Connection<'a> {
         let pace = Pace::new(Time(0));
-        Connection { session, intake, out, heartbeats: 0, begun: Instant::now(), pace, engine_told }
+        Connection { session, intake, out, heartbeats: 0, begun: Instant::now(), pace, facts_sent }
     }
 
     /// Time since the connection was opened.
@@ -316,14 +333,14 @@ impl<'a> Connection<'a> {
         self.send(v1::agent_message::Message::Heartbeat(beat)).await
     }
 
-    /// Resends the node's facts if Docker's changed: it may come up, or be upgraded, after the handshake.
+    /// Sends the fingerprint again if Docker or the host's address has changed since the hello.
     async fn fingerprint(&mut self) -> bool {
-        let engine = self.session.view.borrow().engine.clone();
-        if engine == self.engine_told {
+        let facts = self.session.facts();
+        if facts == self.facts_sent {
             return true;
         }
-        let node = fingerprint(self.session.node, engine.as_ref(), &self.session.labels);
-        self.engine_told = engine;
+        let node = fingerprint(self.session.node, facts.0.as_ref(), &self.session.labels, &facts.1);
+        self.facts_sent = facts;
         self.send(v1::agent_message::Message::Fingerprint((&node).into())).await
     }
 
@@ -379,10 +396,14 @@ impl<'a> Connection<'a> {
     }
 
     /// Saves the current server addresses, since those given at startup may all be replaced over time.
-    fn learn(&self, servers: Vec<String>) {
+    fn learn(&mut self, servers: Vec<String>) {
         let servers = usable_addresses(servers);
-        if self.session.link.remote().is_some_and(|remote| remote.learn(servers.clone())) {
-            self.intake.take_servers(servers);
+        if !servers.is_empty() && self.session.servers != servers {
+            self.session.servers.clone_from(&servers);
+            self.intake.take_servers(servers.clone());
+        }
+        if let Some(remote) = self.session.link.remote() {
+            remote.learn(servers);
         }
     }
 

@@ -88,6 +88,8 @@ async fn begin() -> Test {
     let runtime = Arc::new(crate::runtime::docker::DockerRuntime::new("unix:///nowhere.sock"));
     let reporter = Reporter::default();
     let session = Session {
+        advertised: Default::default(),
+        servers: Vec::new(),
         logs: LogStreams::new(runtime, door.clone()),
         link: door.clone(),
         node: NODE,

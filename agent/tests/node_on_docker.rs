@@ -194,6 +194,7 @@ async fn a_node_runs_restarts_adopts_and_leaves_nothing_behind() {
         docker: endpoint(),
         labels: BTreeMap::new(),
         allow: Default::default(),
+        advertised: Default::default(),
         pulse: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
     };

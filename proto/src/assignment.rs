@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::id::{ClusterId, NodeId, ServiceKey, ServiceName, SessionId, Slot, TaskId};
 use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
-use crate::ranges::Cidr;
+use crate::ranges::{Cidr, only_v4};
 use crate::revision::{Epoch, Revision};
 use crate::spec::{ContainerSpec, ExposedPort, HealthSpec, PortSpec, RestartPolicy, VolumeSpec};
 
@@ -138,8 +138,7 @@ pub struct Assignment {
 impl Assignment {
     /// `None` with any `network_mode`: the address that the task was given stays unused.
     pub fn own_address(&self) -> Option<Ipv4Addr> {
-        let address = self.addresses.iter().find_map(|ip| if let IpAddr::V4(v4) = ip { Some(*v4) } else { None });
-        address.filter(|_| self.container.isolation.is_on_bridge())
+        only_v4(&self.addresses).next().filter(|_| self.container.isolation.is_on_bridge())
     }
 
     /// The service that `network_mode: service:NAME` names.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
+use crate::assignment::NodeNetwork;
 use crate::id::{NodeId, ServiceKey, ServiceName, Slot, TaskId};
 use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
@@ -28,6 +29,9 @@ pub struct EndpointTable {
     /// `None` from servers of the first release.
     #[serde(default)]
     pub ranges: Option<Ranges>,
+    /// Every node of the cluster, lost ones too.
+    #[serde(default)]
+    pub nodes: Vec<OverlayNode>,
 }
 
 impl EndpointTable {
@@ -35,6 +39,35 @@ impl EndpointTable {
     pub fn highest_incarnation(&self, node: NodeId) -> u32 {
         let all = self.services.values().flat_map(|s| &s.endpoints);
         all.filter(|e| e.node == node).map(|e| e.incarnation).max().unwrap_or(0)
+    }
+}
+
+/// What other nodes need to know to reach a node's containers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OverlayNode {
+    pub id: NodeId,
+    pub name: String,
+    pub network: NodeNetwork,
+    /// Where its tunnels end; `None` if it has no IPv4 address, or an agent of the first release.
+    pub address: Option<Ipv4Addr>,
+    pub up: bool,
+}
+
+impl OverlayNode {
+    /// The end of tunnels to this node, or why it has none. Tunnels are not encrypted, so they stay on private networks:
+    /// those of RFC 1918, and 100.64.0.0/10, which mesh VPNs use.
+    pub fn tunnel_address(&self) -> Result<Ipv4Addr, String> {
+        let name = &self.name;
+        match self.address {
+            Some(address) if address.is_private() || matches!(address.octets(), [100, 64..128, ..]) => Ok(address),
+            Some(address) => Err(format!(
+                "{name} has the public address {address}; start its agent with --advertise-ip of a private network or VPN"
+            )),
+            None => Err(format!(
+                "{name} has no IPv4 address for tunnels; upgrade its agent, or start it with --advertise-ip"
+            )),
+        }
     }
 }
 
@@ -70,6 +103,8 @@ pub struct ServiceNetwork {
     pub borrowed: bool,
     /// A task is likely to run soon, so a client that finds no endpoint should wait instead of being refused.
     pub expects_endpoint: bool,
+    /// Tasks on nodes whose agent is silent. They are no endpoints, but may still run, and so stay on the networks.
+    pub on_lost_nodes: Vec<Ipv4Addr>,
 }
 
 impl ServiceNetwork {

@@ -9,6 +9,8 @@ use crate::spec::PortSpec;
 
 /// Feature of an agent: it honours `Desired::Prepare`.
 pub const FEATURE_PREPARE: &str = "prepare";
+/// Agent feature: it connects its containers with those of other nodes.
+pub const FEATURE_OVERLAY: &str = "overlay";
 
 /// A node's identity, versions and capacity, also called its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,4 +82,16 @@ pub struct Stranger {
     /// The service from the container's labels.
     pub service: ServiceKey,
     pub running: bool,
+}
+
+/// Parses the `--name` of a node.
+pub fn node_name(text: &str) -> Result<String, String> {
+    let is_name = text.len() <= 63
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    if is_name {
+        Ok(text.to_owned())
+    } else {
+        Err("use up to 63 letters, digits, `-`, `.` and `_`, and begin with a letter or digit".to_owned())
+    }
 }

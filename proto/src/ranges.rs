@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
 /// An IPv4 network such as `10.210.0.0/16`, with all host bits zero. Serialized as text.
@@ -112,6 +112,10 @@ impl Cidr {
 
 fn mask(prefix: u8) -> u32 {
     u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0)
+}
+
+pub fn only_v4(addresses: &[IpAddr]) -> impl Iterator<Item = Ipv4Addr> + Clone {
+    addresses.iter().filter_map(|address| if let IpAddr::V4(v4) = address { Some(*v4) } else { None })
 }
 
 impl fmt::Display for Cidr {

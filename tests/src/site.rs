@@ -197,6 +197,7 @@ impl Site {
             docker: "unix:///nowhere.sock".into(),
             labels: [("name".to_owned(), name.to_owned())].into(),
             allow: Default::default(),
+            advertised: Default::default(),
             pulse: agent::watchdog::Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
         };

@@ -159,6 +159,7 @@ async fn following_goes_on_with_the_next_leader_without_a_gap() {
         docker: "unix:///nowhere.sock".into(),
         labels: Default::default(),
         allow: Default::default(),
+        advertised: Default::default(),
         pulse: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
     };

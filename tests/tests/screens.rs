@@ -92,6 +92,7 @@ impl Screen {
             docker: "unix:///nowhere".to_owned(),
             labels: Default::default(),
             allow: Default::default(),
+            advertised: Default::default(),
             pulse: Default::default(),
             halt: Default::default(),
         };

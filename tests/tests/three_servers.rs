@@ -93,6 +93,7 @@ async fn any_server_answers_and_one_may_go() {
         docker: "unix:///nowhere.sock".into(),
         labels: Default::default(),
         allow: Default::default(),
+        advertised: Default::default(),
         pulse: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
     };
@@ -156,6 +157,7 @@ async fn the_host_of_a_server_that_stops_is_used_by_the_others() {
         docker: "unix:///nowhere.sock".into(),
         labels: Default::default(),
         allow: Default::default(),
+        advertised: Default::default(),
         pulse: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
     };

@@ -66,8 +66,8 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
 /// Ends the data plane, and removes what it has put into the kernel.
 pub async fn remove(dir: &DataplaneDir) -> io::Result<()> {
     client::stop(dir).await?;
-    if let Some(NetworkPlan { network, bridge: Some(bridge), .. }) = saved_plan(dir) {
-        kernel::remove(&network, &bridge)?;
+    if let Some(NetworkPlan { cluster, network, bridge: Some(bridge), .. }) = saved_plan(dir) {
+        kernel::remove(cluster, &network, &bridge)?;
         std::fs::remove_file(dir.file(PLAN_FILE))?;
     }
     Ok(())

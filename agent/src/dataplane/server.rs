@@ -34,7 +34,8 @@ pub async fn serve(
     let mut resolver = Resolver::new(zone.subscribe(), sockets.clone(), stop.clone());
     let mut forwarder =
         Forwarder::new(zone.subscribe(), Dialer(return_path.subscribe()), sockets.clone(), stop.clone());
-    let mut rules = Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None };
+    let mut rules =
+        Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None, overlap: None };
     let mut current: Option<Arc<NetworkPlan>> = None;
     loop {
         let latest = plans.borrow_and_update().clone();
@@ -70,6 +71,7 @@ struct Rules {
     status: DataplaneStatus,
     repairs: u64,
     overlaps_at: Option<Instant>,
+    overlap: Option<String>,
 }
 
 impl Rules {
@@ -106,10 +108,11 @@ impl Rules {
         }
         if self.overlaps_at.is_none_or(|at| at.elapsed() >= OVERLAPS_EVERY) {
             self.overlaps_at = Some(Instant::now());
-            self.status.warning = kernel::overlap(plan, done.bridge_index).unwrap_or_default();
+            self.overlap = kernel::overlap(plan, done.bridge_index);
         }
+        self.status.warning = done.overlay_problem.clone().or_else(|| self.overlap.clone()).unwrap_or_default();
         let ipv6 = plan.interfaces.iter().flatten().filter(|(_, i)| i.ipv6).map(|(at, i)| (*at, i.pid)).collect();
-        let path = ReturnPath { containers: plan.network.cidr(), bridge_index: done.bridge_index, ipv6 };
+        let path = ReturnPath { containers: plan.containers(), bridge_index: done.bridge_index, ipv6 };
         publish(&self.return_path, Some(path));
     }
 }

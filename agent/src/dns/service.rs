@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use hickory_proto::rr::Name;
 use proto::endpoint::{Endpoint, EndpointState, NamedPort, ServiceEndpoints};
 use proto::id::ServiceKey;
+use proto::ranges::only_v4;
 use proto::spec::{EndpointMode, Protocol};
 
 use super::names::{Names, slot_number};
@@ -40,6 +41,8 @@ pub struct Service {
     pub is_changing: bool,
     /// Tasks that run but are not ready: on this node, and on others.
     unready: [Vec<IpAddr>; 2],
+    /// Tasks on nodes whose agent is silent: the last resort for clients, since they may still run.
+    lost: Vec<IpAddr>,
 }
 
 /// A subset of a service's tasks.
@@ -112,6 +115,7 @@ impl Service {
             ports: from.ports.clone(),
             vip: vip.map(|address| Addresses { v4: vec![address], v6: Vec::new() }),
             is_internal: from.network.internal,
+            lost: from.network.on_lost_nodes.iter().copied().map(IpAddr::V4).collect(),
             ..Service::default()
         }
     }
@@ -125,15 +129,13 @@ impl Service {
         self.near.retain(|target| *target != address);
     }
 
-    /// Where the service address leads: to ready endpoints, or else to those that run. Local ones are preferred, because
-    /// containers of different nodes do not reach each other.
-    pub fn backends(&self) -> Vec<Ipv4Addr> {
-        let preferred = [&self.near, &self.far, &self.unready[0], &self.unready[1]].into_iter().find(|a| !a.is_empty());
-        preferred
-            .into_iter()
-            .flatten()
-            .filter_map(|ip| if let IpAddr::V4(v4) = ip { Some(*v4) } else { None })
-            .collect()
+    /// Where the service address leads: to the ready endpoints, or else to those that run, as far as they are reachable.
+    pub fn backends(&self, is_reachable: impl Fn(&Ipv4Addr) -> bool) -> Vec<Ipv4Addr> {
+        let of = |near: &[IpAddr], far: &[IpAddr]| -> Vec<Ipv4Addr> {
+            only_v4(near).chain(only_v4(far).filter(&is_reachable)).collect()
+        };
+        let tiers = [(&self.near[..], &self.far), (&self.unready[0], &self.unready[1]), (&[], &self.lost)];
+        tiers.into_iter().map(|(near, far)| of(near, far)).find(|backends| !backends.is_empty()).unwrap_or_default()
     }
 
     /// Adds a task. Must be called in slot order. `is_near`: the task runs on this node.
@@ -223,12 +225,15 @@ impl Service {
 
     /// One address of each ready endpoint, to connect to: those on this node, and those on others.
     pub fn targets(&self) -> [&[IpAddr]; 2] {
-        [&self.near, &self.far]
+        [&self.near, if self.near.is_empty() && self.far.is_empty() { &self.lost } else { &self.far }]
     }
 
     /// The state of the endpoint with `address`; `None` when there is none.
     pub fn state_at(&self, address: IpAddr) -> Option<EndpointState> {
-        self.states.get(&address).copied()
+        self.states
+            .get(&address)
+            .copied()
+            .or_else(|| self.targets()[1].contains(&address).then_some(EndpointState::Ready))
     }
 }
 

@@ -8,20 +8,33 @@ use std::sync::Arc;
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
+use proto::id::ClusterId;
 
 use super::conntrack;
 use super::nftables::{self, Table};
+use super::overlay::{Overlay, Tunnel};
 use super::plan::{NetworkPlan, link_local};
 use super::routes::{self, Link};
 use super::ruleset::{FORWARDER_MARK, Ruleset, ruleset, table_names};
+use super::vxlan;
 use crate::dns::zone::Zone;
 
 /// What was last put into the kernel.
 #[derive(Debug, Default)]
 pub struct Kernel {
-    loaded: Option<(Arc<NetworkPlan>, Link, Ruleset)>,
+    loaded: Option<(RuleInputs, Ruleset)>,
+    overlay: Overlay,
+    /// Why the tunnels could not be set up. The node works without them.
+    overlay_failure: Option<String>,
     /// The nftables generation at which our tables were last known to be right.
     verified: u32,
+}
+
+#[derive(Debug)]
+struct RuleInputs {
+    plan: Arc<NetworkPlan>,
+    bridge: Link,
+    tunnels: Vec<Tunnel>,
 }
 
 /// The outcome of `Kernel::reconcile`.
@@ -30,6 +43,7 @@ pub struct Reconciled {
     pub bridge_index: u32,
     /// What another program had changed or removed.
     pub repaired: Vec<&'static str>,
+    pub overlay_problem: Option<String>,
 }
 
 impl Kernel {
@@ -38,29 +52,42 @@ impl Kernel {
         let Some(bridge) = plan.bridge.as_deref().map(routes::link_named).transpose()?.flatten() else {
             return Ok(None);
         };
-        let had_routes = self.loaded.as_ref().is_some_and(|(old, ..)| old.table.ranges == plan.table.ranges);
+        let had_routes = self.loaded.as_ref().is_some_and(|(old, ..)| old.plan.table.ranges == plan.table.ranges);
         let mut repaired = Vec::new();
+        let has_overlay_work = self.overlay.plan(plan);
         if self.reconcile_rules(plan, zone, &bridge)? {
             repaired.push("nftables rules");
         }
         if add_routes(plan, &bridge)? && had_routes {
             repaired.push("routes");
         }
-        Ok(Some(Reconciled { bridge_index: bridge.index, repaired }))
+        // After the rules, which keep strangers out of the tunnels.
+        if has_overlay_work {
+            let written = self.overlay.write(plan, &bridge);
+            repaired.extend(matches!(written, Ok(true)).then_some("tunnels"));
+            self.overlay_failure = written.err().map(|error| format!("cannot set up tunnels to other nodes: {error}; the kernel needs VXLAN, and UDP port 4789 must be free"));
+        }
+        let overlay_problem = self.overlay_failure.clone().or_else(|| self.overlay.problem(plan));
+        Ok(Some(Reconciled { bridge_index: bridge.index, repaired, overlay_problem }))
     }
 
     /// Returns whether the tables had been tampered with.
     fn reconcile_rules(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone, bridge: &Link) -> io::Result<bool> {
         let generation = nftables::generation()?;
         let is_damaged = |rules: &Ruleset| generation != self.verified && !rules.tables.iter().all(Table::is_loaded);
-        let was_damaged = self.loaded.take_if(|(_, _, rules)| is_damaged(rules)).is_some();
+        let was_damaged = self.loaded.take_if(|(_, rules)| is_damaged(rules)).is_some();
         self.verified = generation;
-        if self.loaded.as_ref().is_some_and(|(old, link, _)| Arc::ptr_eq(old, plan) && link == bridge) {
+        let tunnels = &self.overlay.tunnels;
+        if self
+            .loaded
+            .as_ref()
+            .is_some_and(|(old, _)| Arc::ptr_eq(&old.plan, plan) && old.bridge == *bridge && old.tunnels == *tunnels)
+        {
             return Ok(false);
         }
-        let wanted = ruleset(plan, zone, &format!("\"{}\"", bridge.name), &bridge.mac);
+        let wanted = ruleset(plan, zone, &format!("\"{}\"", bridge.name), &bridge.mac, tunnels);
         // Taken out, so that after a failure the next call loads everything.
-        let old = self.loaded.take().filter(|(old, ..)| old.network == plan.network).map(|(_, _, rules)| rules);
+        let old = self.loaded.take().filter(|(old, ..)| old.plan.network == plan.network).map(|(_, rules)| rules);
         let script: String = match &old {
             Some(old) => wanted.tables.iter().zip(&old.tables).map(|(new, old)| new.changes_since(old)).collect(),
             None => wanted.tables.iter().filter(|table| !table.is_loaded()).map(Table::load).collect(),
@@ -79,7 +106,8 @@ impl Kernel {
                 tracing::warn!(%error, "cannot delete conntrack entries; UDP clients may keep sending to a removed task");
             }
         }
-        self.loaded = Some((Arc::clone(plan), bridge.clone(), wanted));
+        self.loaded =
+            Some((RuleInputs { plan: Arc::clone(plan), bridge: bridge.clone(), tunnels: tunnels.clone() }, wanted));
         Ok(was_damaged)
     }
 }
@@ -113,7 +141,7 @@ fn add_routes(plan: &NetworkPlan, bridge: &Link) -> io::Result<bool> {
 
 /// A warning if the host routes some of the cluster's addresses elsewhere too, as a VPN or an office network does.
 pub fn overlap(plan: &NetworkPlan, bridge_index: u32) -> Option<String> {
-    let ours = [Some(plan.network.cidr()), plan.table.ranges.map(|ranges| ranges.services)];
+    let ours = [Some(plan.containers()), plan.table.ranges.map(|ranges| ranges.services)];
     // VPNs that take all traffic do so by 0.0.0.0/1 and 128.0.0.0/1: these count as default routes.
     let mut others = routes::destinations().ok()?.into_iter().filter(|(net, l)| *l != bridge_index && net.prefix() > 1);
     let (net, link, range) =
@@ -130,7 +158,7 @@ pub fn check_host() -> Result<(), String> {
     // Addresses for documentation; nothing is committed.
     let network = NodeNetwork { subnet: [192, 0, 2, 0].into(), prefix: 24, gateway: [192, 0, 2, 1].into() };
     let plan = NetworkPlan::empty(network);
-    let sample = ruleset(&plan, &Zone::default(), "none0", "02:00:00:00:00:01");
+    let sample = ruleset(&plan, &Zone::default(), "none0", "02:00:00:00:00:01", &[]);
     let script: String = sample.tables.iter().map(Table::load).collect();
     nftables::generation().and_then(|_| nftables::dry_run(&script)).map_err(|error| advice(&error))
 }
@@ -149,8 +177,9 @@ pub fn advice(error: &io::Error) -> String {
     format!("cannot set up the containers' network: {cause}; {remedy}")
 }
 
-/// Removes the node's tables, routes and routing rules.
-pub fn remove(network: &NodeNetwork, bridge: &str) -> io::Result<()> {
+/// Removes the node's tunnels, tables, routes and routing rules.
+pub fn remove(cluster: ClusterId, network: &NodeNetwork, bridge: &str) -> io::Result<()> {
+    vxlan::remove(cluster)?;
     nftables::run(&table_names(network).map(|table| nftables::removal(&table)).concat())?;
     routes::remove_all(bridge)
 }

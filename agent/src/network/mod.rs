@@ -1,6 +1,7 @@
 //! The node's network: service addresses and separation in the kernel, and published ports.
 //!
 //! `ruleset` decides what the kernel should hold and `kernel` makes it so, through `nftables`, `routes` and `conntrack`.
+//! `overlay` connects the nodes, through `vxlan`, and tests the tunnels with `peer_probe`.
 //! `namespace` sets up each container's side. The bridge itself is Docker's. `dataplane` runs all of this.
 
 pub mod connections;
@@ -10,7 +11,10 @@ pub mod kernel;
 pub mod namespace;
 mod netlink;
 pub mod nftables;
+pub mod overlay;
+pub mod peer_probe;
 pub mod plan;
 mod routes;
 pub mod ruleset;
 pub mod sockets;
+mod vxlan;

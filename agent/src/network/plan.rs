@@ -7,6 +7,7 @@ use std::sync::Arc;
 use proto::assignment::{Forward, NodeNetwork};
 use proto::endpoint::EndpointTable;
 use proto::id::{ClusterId, NodeId, ServiceKey, TaskId};
+use proto::ranges::Cidr;
 use serde::{Deserialize, Serialize};
 
 use crate::dns::zone::{OwnView, Zone};
@@ -82,6 +83,11 @@ impl NetworkPlan {
             self.table = Arc::clone(&previous.table);
         }
         self
+    }
+
+    /// The range of all containers in the cluster, as far as it is known.
+    pub fn containers(&self) -> Cidr {
+        self.table.ranges.map_or(self.network.cidr(), |ranges| ranges.containers)
     }
 
     pub fn zone(&self) -> Zone {

@@ -7,7 +7,9 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
-use netlink_packet_route::link::{InfoBridgePort, InfoPortData, InfoPortKind, LinkAttribute, LinkInfo, LinkMessage};
+use netlink_packet_route::link::{
+    InfoBridgePort, InfoPortData, InfoPortKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+};
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
@@ -30,13 +32,14 @@ pub(super) struct Link {
     pub(super) peer: Option<u32>,
     /// Index of the bridge that the link is a port of.
     pub(super) bridge: Option<u32>,
+    pub(super) is_up: bool,
 }
 
-fn request(message: Message, flags: u16) -> io::Result<Vec<Message>> {
+pub(super) fn request(message: Message, flags: u16) -> io::Result<Vec<Message>> {
     netlink::request(None, message, flags)
 }
 
-fn add(message: Message) -> io::Result<bool> {
+pub(super) fn add(message: Message) -> io::Result<bool> {
     match request(message, NLM_F_CREATE | NLM_F_EXCL) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         outcome => outcome.map(|_| true),
@@ -68,7 +71,11 @@ fn get_links(query: LinkMessage, flags: u16) -> io::Result<Vec<Link>> {
     };
     let parse = |reply| {
         let Message::NewLink(message) = reply else { return None };
-        let mut link = Link { index: message.header.index, ..Link::default() };
+        let mut link = Link {
+            index: message.header.index,
+            is_up: message.header.flags.contains(LinkFlags::Up),
+            ..Link::default()
+        };
         let leaves = message.attributes.iter().any(|a| matches!(a, LinkAttribute::LinkNetNsId(_)));
         for attribute in message.attributes {
             match attribute {
@@ -119,7 +126,7 @@ pub(super) fn set_sysctl(key: &str, value: &str) -> io::Result<bool> {
 
 // === Routes ===
 
-fn route(family: AddressFamily, kind: RouteType, link: u32, table: u32) -> RouteMessage {
+pub(super) fn route(family: AddressFamily, kind: RouteType, link: u32, table: u32) -> RouteMessage {
     let mut route = RouteMessage::default();
     (route.header.address_family, route.header.kind) = (family, kind);
     route.header.protocol = RouteProtocol::Static;
@@ -149,7 +156,7 @@ pub(super) fn add_default_via(gateway: Ipv6Addr, link: u32, table: u32) -> io::R
     add(Message::NewRoute(route))
 }
 
-fn all_routes(family: AddressFamily) -> io::Result<impl Iterator<Item = (RouteMessage, u32)>> {
+pub(super) fn all_routes(family: AddressFamily) -> io::Result<impl Iterator<Item = (RouteMessage, u32)>> {
     let mut query = RouteMessage::default();
     query.header.address_family = family;
     Ok(request(Message::GetRoute(query), NLM_F_DUMP)?.into_iter().filter_map(|reply| {

@@ -5,15 +5,19 @@
 //! allows. Names from manifests appear only as hashes. Reasons: docs/decisions/0019-network-rules.md.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use proto::assignment::NodeNetwork;
 use proto::digest::short_hash;
 use proto::endpoint::OPEN_NETWORK;
-use proto::ranges::Cidr;
+use proto::ranges::{Cidr, only_v4};
 
 use super::nftables::Table;
+use super::overlay::{ENTRY_MARK, ENTRY_MASK, Tunnel, smallest_mtu};
+use super::peer_probe::TunnelHealth;
 use super::plan::NetworkPlan;
+use super::routes::mac_text;
+use super::vxlan;
 use crate::dns::zone::Zone;
 
 /// The first packet of a connection is marked with this plus the number of the chosen endpoint. Small marks are in common
@@ -39,12 +43,14 @@ pub fn echo_address(services: Cidr) -> Ipv4Addr {
     services.address()
 }
 
-pub fn ruleset(plan: &NetworkPlan, zone: &Zone, bridge: &str, bridge_mac: &str) -> Ruleset {
+pub fn ruleset(plan: &NetworkPlan, zone: &Zone, bridge: &str, bridge_mac: &str, tunnels: &[Tunnel]) -> Ruleset {
     let [mut inet, mut frames] = table_names(&plan.network).map(Table::new);
-    let backends = service_addresses(&mut inet, plan, zone, bridge);
+    let backends = service_addresses(&mut inet, plan, zone, bridge, tunnels);
     let policy = Policy::of(plan);
     filter_packets(&mut inet, plan, &policy, bridge);
     filter_frames(&mut frames, plan, &policy, bridge_mac);
+    tunnel_packets(&mut inet, plan, tunnels);
+    tunnel_frames(&mut frames, plan, tunnels, bridge_mac);
     Ruleset { tables: [inet, frames], backends }
 }
 
@@ -54,11 +60,16 @@ fn service_addresses(
     plan: &NetworkPlan,
     zone: &Zone,
     bridge: &str,
+    tunnels: &[Tunnel],
 ) -> BTreeSet<(Ipv4Addr, Ipv4Addr)> {
+    let answering = tunnels.iter().filter(|tunnel| tunnel.health != TunnelHealth::Silent);
+    let subnets: BTreeSet<Cidr> = answering.map(|tunnel| tunnel.network.cidr()).chain([plan.network.cidr()]).collect();
+    let is_reachable =
+        |task: &Ipv4Addr| Cidr::containing(*task, plan.network.prefix).is_ok_and(|net| subnets.contains(&net));
     let (mut services, mut elements, mut sizes, mut pairs) = (Vec::new(), Vec::new(), BTreeSet::new(), Vec::new());
     for (key, service) in &plan.table.services {
         let Some(address) = service.network.address else { continue };
-        let backends = zone.service(key).map(|service| service.backends()).unwrap_or_default();
+        let backends = zone.service(key).map(|service| service.backends(is_reachable)).unwrap_or_default();
         if !backends.is_empty() {
             sizes.insert(backends.len());
             services.push((address.to_string(), format!("goto one_of_{}", backends.len())));
@@ -124,8 +135,8 @@ impl<'a> Policy<'a> {
         }
         let has_open = policy.members.remove(OPEN_NETWORK).is_some();
         for service in plan.table.services.values().filter(|service| !service.network.borrowed) {
-            let remote = service.endpoints.iter().filter(|e| e.node != plan.node).flat_map(|e| &e.addresses);
-            let remote = remote.filter_map(|address| if let IpAddr::V4(v4) = address { Some(*v4) } else { None });
+            let remote = service.endpoints.iter().filter(|e| e.node != plan.node).flat_map(|e| only_v4(&e.addresses));
+            let remote = remote.chain(service.network.on_lost_nodes.iter().copied());
             for network in service.network.names() {
                 policy.members.entry(network).and_modify(|members| members.extend(remote.clone()));
             }
@@ -158,10 +169,11 @@ fn ingress_chain(networks: &[&str]) -> String {
 }
 
 fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, bridge: &str) {
-    let (subnet, gateway) = (plan.network.cidr(), plan.network.gateway);
+    let (subnet, gateway, containers) = (plan.network.cidr(), plan.network.gateway, plan.containers());
+    let is_tunnel = format!("udp dport {} @th,96,24 {}", vxlan::UDP_PORT, vxlan::vni(plan.cluster));
     // A packet that still has a service address after NAT is for a service without endpoints.
     let unserved = plan.table.ranges.map(|r| format!("ip daddr {} goto refuse", r.services)).unwrap_or_default();
-    policy.write(table, "goto refuse");
+    policy.write(table, "goto from_other_host");
     let ingress = policy.local.iter().map(|(task, on)| (task.to_string(), format!("goto {}", ingress_chain(on))));
     table.map("ingress", "ipv4_addr : verdict", ingress);
     table.set("internal", "ipv4_addr", &policy.internal);
@@ -169,17 +181,20 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
     table.chain("refuse", None, "meta l4proto tcp reject with tcp reset\nreject with icmpx type admin-prohibited");
 
     // A reset with sequence number 0 answers a SYN. Conntrack forgets the connection on seeing it, so the client's next
-    // SYN is balanced anew.
+    // SYN is balanced anew. Another node's NAT is not seen here, so all its tasks count.
+    table.chain("refusal", None, &format!("ct status dnat drop\nip daddr {containers} ip daddr != {subnet} drop"));
     let rules = format!(
         "iifname != {bridge} accept
-         ip saddr != {subnet} drop
-         tcp sequence 0 tcp flags & rst == rst ip saddr @changing ct status dnat drop
-         ip daddr {subnet} accept
+         ip saddr != {subnet} jump from_tunnel
+         tcp sequence 0 tcp flags & rst == rst ip saddr @changing jump refusal
+         ip daddr {containers} accept
+         ct direction reply ct mark & {ENTRY_MASK} == {ENTRY_MARK} meta mark set ct mark accept
          ct direction reply socket transparent 1 meta mark set {FORWARDER_MARK}"
     );
     table.chain("prerouting", Some("filter hook prerouting priority -90"), &rules);
     let rules = format!(
         "iifname {bridge} oifname {bridge} goto between_tasks
+         {is_tunnel} drop
          iifname {bridge} goto outbound
          oifname {bridge} goto inbound"
     );
@@ -188,6 +203,7 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
     let rules = format!(
         "ip daddr vmap @ingress
          {unserved}
+         ip saddr @internal ip daddr @gateways ct direction original goto refuse
          ip daddr {subnet} ip daddr != {} ip saddr @separated goto refuse",
         subnet.last()
     );
@@ -196,13 +212,14 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
     // What was translated on its way in is for a port that Docker publishes (`mode: host`).
     let rules = format!(
         "ct state established,related accept
-         ip saddr {subnet} drop
+         ip saddr {containers} drop
          ct status dnat accept
          ip daddr vmap @ingress"
     );
     table.chain("inbound", None, &rules);
     let rules = format!(
-        "iifname != {bridge} accept
+        "{is_tunnel} ip saddr != @hosts drop
+         iifname != {bridge} accept
          ct direction reply accept
          ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 accept
          ip saddr @internal goto refuse
@@ -215,7 +232,7 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
 /// This table sees the frames of every bridge on the host. Ours are told by address or port: not all kernels can match a
 /// bridge's name.
 fn filter_frames(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, bridge_mac: &str) {
-    let subnet = plan.network.cidr();
+    let (subnet, device) = (plan.network.cidr(), vxlan::device_name(plan.cluster));
     let interfaces = || plan.interfaces.iter().flatten();
     table.set("ports", "ifname", interfaces().map(|(_, interface)| &interface.port));
     table.set("macs", "ifname . ether_addr", interfaces().map(|(_, i)| format!("{} . {}", i.port, i.mac)));
@@ -226,7 +243,10 @@ fn filter_frames(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, bri
     let is_at_risk = plan.tasks.values().any(|task| task.can_spoof);
     table.set("guarded", "ipv4_addr", interfaces().map(|(address, _)| address).filter(|_| is_at_risk));
     let rules = format!(
-        "meta pkttype other ip saddr {subnet} ip daddr {subnet} meta pkttype set host ether daddr set {bridge_mac}
+        "iifname \"{device}\" goto from_tunnel
+         ether saddr @nodes drop
+         ether daddr @nodes drop
+         meta pkttype other ip saddr {subnet} ip daddr {subnet} meta pkttype set host ether daddr set {bridge_mac}
          iifname . ether saddr . ip saddr @sources accept
          iifname . ether saddr . arp saddr ip @sources accept
          ether type ip6 iifname . ether saddr @macs accept
@@ -243,6 +263,50 @@ fn filter_frames(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, bri
     });
     table.map("ingress", "ifname : verdict", ingress);
     table.chain("forward", Some("filter hook forward priority 10"), "ether type arp accept\noifname vmap @ingress");
+}
+
+fn node_mac(network: &NodeNetwork) -> String {
+    mac_text(&vxlan::node_mac(network.gateway))
+}
+
+/// Other nodes are trusted: each has checked the source addresses of its own containers.
+fn tunnel_packets(table: &mut Table, plan: &NetworkPlan, tunnels: &[Tunnel]) {
+    table.set("hosts", "ipv4_addr", tunnels.iter().map(|tunnel| tunnel.host));
+    table.set("gateways", "ipv4_addr", tunnels.iter().map(|tunnel| tunnel.network.gateway));
+    table.set("nodes", "ether_addr", tunnels.iter().map(|tunnel| node_mac(&tunnel.network)));
+    table.map(
+        "entries",
+        "ether_addr : mark",
+        tunnels.iter().map(|t| (node_mac(&t.network), t.entry_mark().to_string())),
+    );
+    table.set("paused", "ipv4_addr", &plan.paused);
+    // Less the headers of IP and TCP.
+    let (containers, mss) = (plan.containers(), smallest_mtu(tunnels).unwrap_or(vxlan::CONTAINER_MTU) - 40);
+    let rules = format!(
+        "ether saddr != @nodes drop
+         tcp flags & syn == syn tcp option maxseg size set {mss}
+         ct state new ip daddr @paused drop
+         ct state new ip saddr != {containers} ct mark set ether saddr map @entries"
+    );
+    table.chain("from_tunnel", None, &rules);
+    // Another node's host, or its forwarder on behalf of a client.
+    let rules = format!("ip saddr @gateways accept\nct mark & {ENTRY_MASK} == {ENTRY_MARK} accept\ngoto refuse");
+    table.chain("from_other_host", None, &rules);
+}
+
+/// Translates between the bridge's hardware address and the ones that stand for nodes in tunnels.
+fn tunnel_frames(table: &mut Table, plan: &NetworkPlan, tunnels: &[Tunnel], bridge_mac: &str) {
+    let (subnet, own, device) = (plan.network.cidr(), node_mac(&plan.network), vxlan::device_name(plan.cluster));
+    table.set("nodes", "ether_addr", tunnels.iter().map(|tunnel| node_mac(&tunnel.network)).chain([own.clone()]));
+    table.map(
+        "entries",
+        "mark : ether_addr",
+        tunnels.iter().map(|t| (t.entry_mark().to_string(), node_mac(&t.network))),
+    );
+    let rules = format!("ip saddr != {subnet} meta pkttype set host ether daddr set {bridge_mac} accept\ndrop");
+    table.chain("from_tunnel", None, &rules);
+    let rule = format!("oifname \"{device}\" ether saddr set {own} ether daddr set meta mark map @entries");
+    table.chain("to_tunnel", Some("filter hook postrouting priority 300"), &rule);
 }
 
 /// The table inside a container: queries to Docker's resolver at 127.0.0.11 go to the node's instead.

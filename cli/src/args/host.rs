@@ -120,6 +120,12 @@ pub struct HostArgs {
     /// A label of this node, for placement; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]
     pub labels: Vec<(String, String)>,
+    /// The name of this node [default: the host's name, with a suffix if that is taken]
+    #[arg(long, value_name = "NAME", value_parser = proto::node::node_name)]
+    pub name: Option<String>,
+    /// The private address at which other nodes reach this one [default: the one that leads to the servers]
+    #[arg(long, value_name = "IP")]
+    pub advertise_ip: Option<std::net::Ipv4Addr>,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -47,6 +47,8 @@ fn mode(session: &Session, args: &HostArgs) -> Mode {
 fn told(args: &HostArgs) -> AgentWords {
     AgentWords {
         docker: args.docker.clone(),
+        name: args.name.clone(),
+        advertise_ip: args.advertise_ip,
         allow: args.allow.iter().map(|permission| permission.word().to_owned()).collect(),
         labels: args.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
     }

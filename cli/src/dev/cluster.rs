@@ -101,6 +101,7 @@ fn agent_config(config: &DevConfig) -> agent::Config {
         docker: config.docker.clone(),
         labels: config.labels.clone(),
         allow: allowed(config),
+        advertised: Default::default(),
         pulse: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
     }

@@ -1,7 +1,7 @@
 //! Directories and command lines for a host's server and agent. Pure.
 
 use std::ffi::OsString;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 /// The two programs of a host.
@@ -33,6 +33,18 @@ pub struct AgentWords {
     pub allow: Vec<String>,
     /// Labels, `KEY=VALUE`.
     pub labels: Vec<String>,
+    pub name: Option<String>,
+    pub advertise_ip: Option<Ipv4Addr>,
+}
+
+impl AgentWords {
+    /// The flags that say what the node is: labels, name and address.
+    pub fn node_flags(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let labels = self.labels.iter().map(|label| ("--label", label.clone()));
+        labels
+            .chain(self.name.clone().map(|name| ("--name", name)))
+            .chain(self.advertise_ip.map(|ip| ("--advertise-ip", ip.to_string())))
+    }
 }
 
 /// Where the agent finds its server.
@@ -124,7 +136,7 @@ impl Layout {
         if !told.allow.is_empty() {
             words.extend(["--allow".into(), told.allow.join(",").into()]);
         }
-        words.extend(told.labels.iter().flat_map(|label| ["--label".into(), label.into()]));
+        words.extend(told.node_flags().flat_map(|(flag, value)| [flag.into(), value.into()]));
         words
     }
 }
@@ -151,6 +163,8 @@ mod tests {
             "--bootstrap --data-dir /w/server --run-dir /w/run --seal-key /w/keys/seal.key --listen 10.0.0.1"
         );
         let told = AgentWords {
+            name: None,
+            advertise_ip: None,
             docker: Some("unix:///d.sock".into()),
             allow: vec!["devices".into(), "net-raw".into()],
             labels: vec!["disk=ssd".into()],

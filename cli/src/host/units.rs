@@ -43,11 +43,11 @@ pub fn files(listen: Option<IpAddr>, leads: &Leads, told: &AgentWords, token: Op
     if !environment.is_empty() {
         files.push(UnitFile { path: AGENT_ENV, content: environment, replaced: false });
     }
-    let labels: String = told.labels.iter().map(|label| format!(" --label {label}")).collect();
+    let flags: String = told.node_flags().map(|(flag, value)| format!(" {flag} {value}")).collect();
     let line = match leads {
-        Leads::To(servers) => Some(format!("--join {} --token-file {TOKEN}{labels}", servers.join(","))),
-        Leads::Here if labels.is_empty() => None,
-        Leads::Here => Some(format!("--server-socket /run/wherry/agents.sock{labels}")),
+        Leads::To(servers) => Some(format!("--join {} --token-file {TOKEN}{flags}", servers.join(","))),
+        Leads::Here if flags.is_empty() => None,
+        Leads::Here => Some(format!("--server-socket /run/wherry/agents.sock{flags}")),
     };
     if let Some(line) = line {
         // The empty `ExecStart=` clears the one from the packaged unit.
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn the_next_host_has_a_token_in_a_file_and_not_on_a_command_line() {
-        let told = AgentWords { allow: vec!["host-paths".into()], labels: vec!["a=b".into()], docker: None };
+        let told = AgentWords { allow: vec!["host-paths".into()], labels: vec!["a=b".into()], ..AgentWords::default() };
         let files = files(None, &Leads::To(vec!["10.0.0.1:7421".into()]), &told, Some("wherry-agent-x"));
         let of = |path: &str| files.iter().find(|f| f.path == path).map(|f| f.content.as_str()).unwrap_or_default();
         assert_eq!(of(AGENT_ENV), "WHERRY_ALLOW=host-paths\n");

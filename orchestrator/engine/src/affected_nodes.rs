@@ -62,7 +62,7 @@ pub fn news(before: &State, after: &State) -> ChangeImpact {
     }
     nodes.extend(State::volumes_moved(before, after).flatten().flatten().map(|volume| volume.key.node));
     for [old, new] in State::nodes_moved(before, after) {
-        names |= old.is_some_and(|node| node.is_up()) != new.is_some_and(|node| node.is_up());
+        names |= old.map(|node| (node.is_up(), &node.info)) != new.map(|node| (node.is_up(), &node.info));
         if old.map(|node| (&node.network, &node.verdicts)) != new.map(|node| (&node.network, &node.verdicts)) {
             nodes.extend(old.or(new).map(|node| node.info.id));
         }

@@ -1,14 +1,18 @@
 //! Projection: what discovery may answer.
 
 use proto::assignment::Desired;
-use proto::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
+use proto::endpoint::{
+    Endpoint, EndpointState, EndpointTable, NamedPort, OverlayNode, ServiceEndpoints, ServiceNetwork,
+};
 use proto::id::ServiceKey;
+use proto::node::FEATURE_OVERLAY;
+use proto::ranges::only_v4;
 use proto::spec::EndpointMode;
 use proto::task_state::Phase;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::model::{Service, Task};
+use super::model::{Node, Service, Task};
 use super::networks;
 use super::state::State;
 
@@ -38,8 +42,14 @@ pub fn endpoints(state: &State) -> EndpointTable {
         epoch: state.epoch(),
         revision: state.revision(),
         services,
+        nodes: state.nodes().map(|node| overlay_node(node)).collect(),
         ranges: state.ranges().and_then(|r| r.nets()),
     }
+}
+
+pub(crate) fn overlay_node(node: &Node) -> OverlayNode {
+    let address = only_v4(&node.info.addresses).next().filter(|_| node.info.features.contains(FEATURE_OVERLAY));
+    OverlayNode { id: node.info.id, name: node.info.hostname.clone(), network: node.network, address, up: node.is_up() }
 }
 
 fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> ServiceNetwork {
@@ -47,12 +57,14 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
     let will_run =
         |t: &Task| !t.is_complete() && !service.gave_up(t) && t.status.failures_in_a_row < CRASH_LOOP_FAILURES;
     let connectivity = service.spec.connectivity.as_ref().filter(|_| !isolation.host_network);
+    let lost = state.tasks_of(&service.key).filter(|t| !is_heard(state, t) && t.container.isolation.is_on_bridge());
     ServiceNetwork {
         address: service.address,
         mode: connectivity.map_or(EndpointMode::Dnsrr, |connectivity| connectivity.endpoint_mode),
         aliases: networks::of(state, service),
         internal: networks::is_internal(service, internal),
         borrowed: isolation.borrows_network(),
+        on_lost_nodes: lost.flat_map(|task| only_v4(&task.addresses)).collect(),
         expects_endpoint: state.tasks_of(&service.key).any(|task| task.is_wanted() && will_run(task)),
     }
 }

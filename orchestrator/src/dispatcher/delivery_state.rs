@@ -62,7 +62,9 @@ impl DeliveryState {
 /// The new endpoint table, only if its content differs from `known`; so its revision is that of the last change.
 pub fn moved_table(known: &EndpointTable, state: &State) -> Option<EndpointTable> {
     let table = endpoints(state);
-    (known.services != table.services || (known.epoch, known.ranges) != (table.epoch, table.ranges)).then_some(table)
+    (known.services != table.services
+        || (known.epoch, known.ranges, &known.nodes) != (table.epoch, table.ranges, &table.nodes))
+        .then_some(table)
 }
 
 #[cfg(test)]

@@ -6,13 +6,16 @@ use std::collections::BTreeMap;
 
 use super::spec::{aliases_from, aliases_to, links_from};
 use super::{ConvertError, hex_id, list_from, list_to, or_default, parsed_list, required, texts};
-use crate::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
+use crate::endpoint::{
+    Endpoint, EndpointState, EndpointTable, NamedPort, OverlayNode, ServiceEndpoints, ServiceNetwork,
+};
 use crate::id::{ServiceKey, Slot, TaskId};
 use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
 use crate::v1;
 
 mirror!(NamedPort { name: same, port: port, protocol: word });
+mirror!(OverlayNode { id: hex, name: same, network: message, address: text_if, up: same });
 mirror!(Ranges { containers: text, services: text });
 mirror!(ServiceNetwork {
     address: text_if,
@@ -21,6 +24,7 @@ mirror!(ServiceNetwork {
     internal: same,
     borrowed: same,
     expects_endpoint: same,
+    on_lost_nodes: texts,
 });
 
 /// `Running` is sent as `Starting` plus a separate `running` flag, which older versions ignore.
@@ -51,7 +55,13 @@ fn state(w: &v1::Endpoint) -> Result<EndpointState, ConvertError> {
 impl From<&EndpointTable> for v1::EndpointTable {
     fn from(t: &EndpointTable) -> Self {
         let services = t.services.iter().map(v1::ServiceEndpoints::from).collect();
-        v1::EndpointTable { epoch: t.epoch.0, revision: t.revision.0, services, ranges: to_wire!(message_if t.ranges) }
+        v1::EndpointTable {
+            epoch: t.epoch.0,
+            revision: t.revision.0,
+            services,
+            nodes: list_to(&t.nodes),
+            ranges: to_wire!(message_if t.ranges),
+        }
     }
 }
 
@@ -68,7 +78,13 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             services.insert(key, endpoints);
         }
         let ranges = from_wire!(message_if "ranges", w.ranges);
-        Ok(EndpointTable { epoch: Epoch(w.epoch), revision: Revision(w.revision), services, ranges })
+        Ok(EndpointTable {
+            epoch: Epoch(w.epoch),
+            revision: Revision(w.revision),
+            services,
+            ranges,
+            nodes: list_from("nodes", w.nodes)?,
+        })
     }
 }
 

@@ -378,6 +378,7 @@ fn table() -> EndpointTable {
             internal: true,
             borrowed: true,
             expects_endpoint: true,
+            on_lost_nodes: vec![[10, 210, 2, 7].into()],
         },
         aliases: BTreeSet::from(["www".to_owned()]),
         links: BTreeMap::from([("database".to_owned(), "db".parse().expect("name"))]),
@@ -393,6 +394,13 @@ fn table() -> EndpointTable {
         epoch: Epoch(5),
         revision: Revision(6),
         services: BTreeMap::from([(key(), endpoints)]),
+        nodes: vec![crate::endpoint::OverlayNode {
+            id: NodeId(3),
+            name: "alpha".to_owned(),
+            network: NodeNetwork { subnet: [10, 210, 2, 0].into(), prefix: 24, gateway: [10, 210, 2, 1].into() },
+            address: Some([10, 0, 0, 3].into()),
+            up: true,
+        }],
         ranges: crate::ranges::choose_range(&[], 16),
     }
 }

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use agent::network::nftables::{self, Table};
+use agent::network::overlay::Tunnel;
+use agent::network::peer_probe::TunnelHealth;
 use agent::network::plan::NetworkPlan;
 use agent::network::ruleset::ruleset;
 use proto::assignment::NodeNetwork;
@@ -16,6 +18,7 @@ use proto::endpoint::{Endpoint, EndpointState, ServiceEndpoints, ServiceNetwork}
 use proto::id::{NodeId, ServiceKey, Slot, TaskId};
 
 use super::report::{Report, Values};
+use crate::docker::cluster::Cluster;
 use crate::docker::dev::{project, service};
 use crate::docker::host::Host;
 use crate::docker::netns::Netns;
@@ -24,16 +27,21 @@ use crate::docker::{IMAGE, until_true};
 const ROUNDS: usize = 5;
 
 /// What is measured, its unit, and the script that prints it for the address in `$to`.
-pub(super) type Meter = (&'static str, &'static str, &'static str);
-pub(super) const THROUGHPUT: Meter = ("throughput", "Mbit/s", "iperf3 -c $to -t 2 -f m | awk '/receiver/ {print $7}'");
+type Meter = (&'static str, &'static str, &'static str);
+const THROUGHPUT: Meter = ("throughput", "Mbit/s", "iperf3 -c $to -t 2 -f m | awk '/receiver/ {print $7}'");
 const CONNECTIONS: Meter =
     ("connections", "/s", "wrk -t 1 -c 16 -d 2 -H 'Connection: close' http://$to/ | awk '/^Requests/ {print $2}'");
 const ANSWERS: Meter =
     ("DNS answers", "/s", "yes 'web A' | dnsperf -s $to -l 2 -c 8 -q 100 | awk '/Queries per second/ {print $4}'");
 
 pub fn run(report: &mut Report) {
-    report.part("network: one host");
+    report.part("network");
     rules(report);
+    one_host(report);
+    two_hosts(report);
+}
+
+fn one_host(report: &Report) {
     let (host, outside, _servers) = cluster(Host::bare());
     let (client, web, vip) = (host.task("p-client-1"), host.task("p-web-1"), host.service_address("p/web"));
 
@@ -89,17 +97,50 @@ fn cluster(host: Host) -> (Host, Netns, LoadServers) {
     (host, outside, servers)
 }
 
-pub(super) fn namespace_of(host: &Host, container: &str) -> Netns {
+/// Beside containers of plain Docker networks, on two other hosts, with a VXLAN tunnel that is routed by hand.
+fn two_hosts(report: &Report) {
+    let cluster = Cluster::of(2);
+    let on = |name, node| {
+        service(
+            name,
+            "exec sleep 9000",
+            &format!("    deploy: {{placement: {{constraints: [node.hostname == {node}]}}}}\n"),
+        )
+    };
+    cluster.hosts[0].apply(&project("p", &[on("client", "pi"), on("web", "pi-2")]));
+    let (client, web) = (cluster.hosts[0].task("p-client-1"), cluster.hosts[1].task("p-web-1"));
+    let plain = Cluster::wired(2);
+    let [plain_client, plain_web] = [(1, 2), (2, 1)].map(|(own, other)| {
+        let host = &plain.hosts[own - 1];
+        host.engine.docker(&[
+            "network",
+            "create",
+            &format!("--subnet=10.254.{own}.0/24"),
+            "-o=com.docker.network.bridge.enable_ip_masquerade=false",
+            "plain",
+        ]);
+        host.engine.docker(&["run", "-d", "--network=plain", "--name=it", "--entrypoint=sleep", IMAGE, "9000"]);
+        host.net.sh(&format!(
+            "ip link add vx up mtu 1450 type vxlan id 1 dstport 4789 remote 10.88.0.{other}; iptables -P FORWARD ACCEPT
+             ip addr add 10.254.0.{own}/24 dev vx; ip route add 10.254.{other}.0/24 via 10.254.0.{other}"
+        ));
+        namespace_of(host, "it")
+    });
+    let _servers = [&web.net, &plain_web].map(LoadServers::start);
+    compare(
+        report,
+        THROUGHPUT,
+        ("between hosts", &client.net, web.address),
+        ("VXLAN by hand", &plain_client, [10, 254, 2, 2].into()),
+    );
+}
+
+fn namespace_of(host: &Host, container: &str) -> Netns {
     Netns::of_process(host.engine.docker(&["inspect", "-f", "{{.State.Pid}}", container]).parse().expect("it runs"))
 }
 
 /// Measures both sides in turns; a side is its name, the client and the server's address.
-pub(super) fn compare(
-    report: &Report,
-    (what, unit, script): Meter,
-    ours: (&str, &Netns, IpAddr),
-    theirs: (&str, &Netns, IpAddr),
-) {
+fn compare(report: &Report, (what, unit, script): Meter, ours: (&str, &Netns, IpAddr), theirs: (&str, &Netns, IpAddr)) {
     let measure = |(_, client, to): (&str, &Netns, IpAddr)| -> f64 {
         client.sh(&format!("to={to}; {script}")).trim().parse().expect("the tool prints a number")
     };
@@ -108,10 +149,10 @@ pub(super) fn compare(
 }
 
 /// iperf3 and nginx in a namespace, until this is dropped.
-pub(super) struct LoadServers([Child; 2], #[expect(dead_code, reason = "nginx's directory")] tempfile::TempDir);
+struct LoadServers([Child; 2], #[expect(dead_code, reason = "nginx's directory")] tempfile::TempDir);
 
 impl LoadServers {
-    pub(super) fn start(net: &Netns) -> LoadServers {
+    fn start(net: &Netns) -> LoadServers {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let config = "daemon off; master_process off; pid pid; events {} http { access_log off; server { listen 80; return 204; } }";
         std::fs::write(dir.path().join("conf"), config).expect("a writable directory");
@@ -189,5 +230,11 @@ pub fn rules_of(services: u32, tasks_of_first: u32) -> [Table; 2] {
         let endpoints = (1..=if n == 0 { tasks_of_first } else { 5 }).map(endpoint).collect();
         table.services.insert(key, ServiceEndpoints { endpoints, network, ..ServiceEndpoints::default() });
     }
-    ruleset(&plan, &plan.zone(), "wh0", "02:00:00:00:00:01").tables
+    let tunnel = |n: u8| Tunnel {
+        network: NodeNetwork { subnet: [10, 210, n, 0].into(), prefix: 24, gateway: [10, 210, n, 1].into() },
+        host: [10, 88, 0, n].into(),
+        mtu: 1450,
+        health: TunnelHealth::Works,
+    };
+    ruleset(&plan, &plan.zone(), "wh0", "02:00:00:00:00:01", &(1..=100).map(tunnel).collect::<Vec<_>>()).tables
 }

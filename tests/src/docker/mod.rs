@@ -4,9 +4,10 @@
 //! this machine, `wire` asks published ports and the resolver, `load` does so all the time, `private_engine` and `proxy` are an
 //! engine to break and what stands before it, `node` a host of several servers' cluster, `servers` lends PostgreSQL and others the
 //! names that people write, `figures` keeps what was measured.
-//! `host` is a whole host as `cluster init` makes it, `netns` runs clients and servers in any network namespace.
+//! `host` is a whole host as `cluster init` makes it, `cluster` several of them, `netns` runs clients and servers in any network namespace.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
+pub mod cluster;
 pub mod dev;
 pub mod engine;
 pub mod figures;

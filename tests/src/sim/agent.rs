@@ -193,7 +193,7 @@ impl Agent {
             epoch: self.table.epoch,
             revision: self.table.revision,
             services,
-            ranges: self.table.ranges,
+            ..EndpointTable::default()
         };
         Zone::new(&table, self.info.id, &self.own)
     }

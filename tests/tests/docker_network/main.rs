@@ -2,6 +2,7 @@
 //!
 //! Each test has hosts and engines of its own: the machine's rules are not touched.
 
+mod across_hosts;
 mod agent_away;
 mod docker_rules;
 mod many_services;

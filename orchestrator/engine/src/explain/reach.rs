@@ -6,6 +6,7 @@ use proto::task_state::Phase;
 use std::collections::BTreeSet;
 
 use super::Explanation;
+use crate::endpoint::overlay_node;
 use crate::model::Service;
 use crate::networks;
 use crate::state::State;
@@ -86,9 +87,10 @@ fn runs(state: &State, caller: &Service, callee: &Service) -> Result<(), Obstacl
     if there.is_empty() {
         return Err((format!("no container of {} is running", callee.key), format!("see `ctl why {}`", callee.key)));
     }
-    if let Some(node) = here.difference(&there).find_map(|id| state.node(*id)) {
-        let cause = format!("{} does not run on {}, and nodes are not connected", callee.key, node.info.hostname);
-        return Err((cause, "place both on one node with `deploy.placement`, or use a published port".to_owned()));
+    let lacks_tunnel = |id: &NodeId| overlay_node(state.node(*id)?).tunnel_address().err();
+    let all_lack: Option<Vec<String>> = there.iter().map(lacks_tunnel).collect();
+    if let Some(why) = here.difference(&there).find_map(|id| lacks_tunnel(id).or_else(|| all_lack.clone()?.pop())) {
+        return Err(("they run on nodes that are not connected".to_owned(), why));
     }
     Ok(())
 }

@@ -24,3 +24,5 @@ pub const NETWORK_CONDITIONS: u32 = 10;
 pub(crate) const RESERVATIONS: u32 = 10;
 /// The version whose releases keep the images that they began with.
 pub const IMAGES: u32 = 10;
+/// The version that gives a node a suffix if its name is taken.
+pub(crate) const UNIQUE_NODE_NAMES: u32 = 10;

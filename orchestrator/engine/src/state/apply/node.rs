@@ -12,9 +12,11 @@ use super::{State, done};
 use crate::admission;
 use crate::model::{Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
+use crate::state::versions::UNIQUE_NODE_NAMES;
 
 /// Registers a new node with a free subnet, or updates a known node's details.
 pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
+    let info = &NodeInfo { hostname: unique_name(state, info), ..info.clone() };
     if let Some(known) = state.nodes.get(&info.id) {
         if *known.info == *info {
             return done(state, false);
@@ -50,6 +52,23 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
     state.record(info.hostname.clone(), "node-registered", format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));
     done(state, true)
+}
+
+/// The name that a node asks for, or `NAME-2`, `NAME-3` if that is taken. It keeps what it got until it asks for another.
+fn unique_name(state: &State, info: &NodeInfo) -> String {
+    let asked = &info.hostname;
+    let present = state.nodes.get(&info.id).map(|node| &node.info.hostname);
+    if state.version < UNIQUE_NODE_NAMES || present == Some(asked) {
+        return asked.clone();
+    }
+    let number = |name: &str| name.strip_prefix(asked)?.strip_prefix('-')?.parse::<u16>().ok();
+    if let Some(present) = present.filter(|name| number(name).is_some()) {
+        return present.clone();
+    }
+    let taken: BTreeSet<&String> =
+        state.nodes().map(|node| &node.info.hostname).filter(|name| name.starts_with(asked)).collect();
+    let mut names = [asked.clone()].into_iter().chain((2_u32..).map(|number| format!("{asked}-{number}")));
+    names.find(|name| !taken.contains(name)).unwrap_or_default()
 }
 
 /// Removes a node with its tasks, volume records and identity; it must enrol again to return. Rejected if the node is

@@ -1,0 +1,71 @@
+//! Several hosts on a switch of their own, with addresses from 10.88.0.1 on. The first is the server.
+
+use std::net::Ipv4Addr;
+
+use super::host::Host;
+use super::netns::Netns;
+use super::until_true;
+
+/// The switch's own address: the hosts' default gateway, and a client outside the cluster.
+pub const SWITCH: Ipv4Addr = Ipv4Addr::new(10, 88, 0, 254);
+
+#[derive(Debug)]
+pub struct Cluster {
+    pub hosts: Vec<Host>,
+    /// Its port to the host at index N is `portN`.
+    pub switch: Netns,
+}
+
+impl Cluster {
+    /// Hosts on which nothing of Wherry runs yet.
+    pub fn wired(count: usize) -> Cluster {
+        let switch = Netns::empty();
+        switch.sh(&format!(
+            "ip link add switch up address 02:00:00:00:00:fe type bridge; ip addr add {SWITCH}/24 dev switch"
+        ));
+        let hosts: Vec<Host> = (0..count).map(|_| Host::bare()).collect();
+        for (at, host) in hosts.iter().enumerate() {
+            switch.sh(&format!(
+                "ip link add port{at} up master switch type veth peer name wire netns {}",
+                host.net.path()
+            ));
+            host.net.sh(&format!(
+                "ip link set wire up; ip addr add {}/24 dev wire; ip route add default via {SWITCH}",
+                Cluster::address(at)
+            ));
+        }
+        Cluster { hosts, switch }
+    }
+
+    /// All ask for the name `pi`, and so are `pi`, `pi-2`, `pi-3`. Returns when each has its tunnels.
+    pub fn of(count: usize) -> Cluster {
+        let cluster = Cluster::wired(count);
+        for at in 0..count {
+            cluster.start(at);
+            until_true("the node is ready", || {
+                cluster.hosts[0].get("nodes").iter().filter(|node| node["state"] == "ready").count() > at
+            });
+        }
+        until_true("all have their tunnels", || {
+            cluster.hosts.iter().all(|host| host.net.sh("ip route").matches("onlink").count() == count - 1)
+        });
+        cluster
+    }
+
+    /// Starts the programs of a host that do not run.
+    #[track_caller]
+    pub fn start(&self, at: usize) {
+        let (server, token) = (Cluster::address(0).to_string(), self.hosts[0].path("token"));
+        if at == 0 {
+            let line =
+                self.hosts[0].cluster(&["init", "--listen", &server, "--uses", "9", "--name", "pi"]).expect(0).out;
+            std::fs::write(&token, line.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=...")).expect("writable");
+        } else {
+            self.hosts[at].cluster(&["join", &server, "--token-file", &token, "--name", "pi"]).expect(0);
+        }
+    }
+
+    pub fn address(at: usize) -> Ipv4Addr {
+        Ipv4Addr::new(10, 88, 0, u8::try_from(at + 1).expect("a few hosts"))
+    }
+}
