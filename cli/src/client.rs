@@ -82,7 +82,9 @@ impl Client {
         let patient = std::mem::replace(&mut client.read_deadline, Duration::from_secs(2));
         let snapshot = client.snapshot("", 0).await.map_err(|e| e.to_string())?;
         client.read_deadline = patient;
-        if snapshot.nodes.iter().any(|n| n.state() == Some(NodeState::Ready)) {
+        // Until it has reached Docker, a node has not said what it allows and can do.
+        let knows_engine = |n: &v1::Node| n.info.as_ref().is_some_and(|info| !info.engine_version.is_empty());
+        if snapshot.nodes.iter().any(|n| n.state() == Some(NodeState::Ready) && knows_engine(n)) {
             return Ok(client);
         }
         let reason = snapshot.nodes.iter().map(|n| n.reason.clone()).find(|r| !r.is_empty());

@@ -91,15 +91,16 @@ fn next(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, task:
     }
 }
 
-/// A running container with `network_mode: service:NAME` whose owner has started anew since. It is left in a namespace
+/// A running container with `network_mode: service:NAME` whose owner has ended or restarted. It is left in a namespace
 /// without an interface, and has to restart to join the new one.
 fn without_network<'a>(assignment: &Assignment, observed: &'a Observed, task: &TaskMemory) -> Option<&'a Container> {
     let since =
         |c: &Container| if let ContainerState::Running { started_at, .. } = c.state { Some(started_at) } else { None };
     let owner = assignment.network_service().filter(|_| task.busy.is_none() && !task.unsure)?;
     let container = task_state::current(assignment, observed)?;
-    let oldest_owner = observed.containers().filter(|c| c.service == owner).filter_map(since).min()?;
-    (oldest_owner > since(container)?).then_some(container)
+    let joined_at = since(container)?;
+    let mut owners = observed.containers().filter(|c| c.service == owner && c.state.needs_stop());
+    owners.all(|owner| since(owner) > Some(joined_at)).then_some(container)
 }
 
 /// Of two containers of a slot the one that stays has the name that people expect: one that drains gives it up, and the one

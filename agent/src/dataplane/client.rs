@@ -28,9 +28,11 @@ pub async fn run(dir: DataplaneDir, mut plans: Plans, status: watch::Sender<Opti
     while plans.wait_for(Option::is_some).await.is_ok() {
         match connect_or_start(&dir, &program).await {
             Ok(stream) => {
+                // One that keeps closing at once must not be flooded.
+                let pause = sleep(START_AGAIN / 2);
                 let ended = exchange(stream, &program, &mut plans, &status).await;
                 tracing::info!(?ended, "the data plane closed its connection; connecting again");
-                sleep(CONNECT_EVERY).await;
+                pause.await;
             }
             Err(error) => {
                 let failure = format!("cannot start the data plane: {error}; see {}", dir.file("log").display());
@@ -42,7 +44,15 @@ pub async fn run(dir: DataplaneDir, mut plans: Plans, status: watch::Sender<Opti
 }
 
 async fn connect_or_start(dir: &DataplaneDir, program: &Path) -> io::Result<UnixStream> {
-    if let Ok(stream) = UnixStream::connect(dir.socket()).await {
+    let connected = async || loop {
+        if let Ok(stream) = UnixStream::connect(dir.socket()).await {
+            break stream;
+        }
+        sleep(CONNECT_EVERY).await;
+    };
+    // A service manager gets time to restart its own: one started from here would end with the agent's unit.
+    let patience = if std::env::var_os("NOTIFY_SOCKET").is_some() { START_AGAIN * 2 } else { CONNECT_EVERY };
+    if let Ok(stream) = timeout(patience, connected()).await {
         return Ok(stream);
     }
     let log = std::fs::File::options().create(true).append(true).mode(0o600).open(dir.file("log"))?;
@@ -50,14 +60,9 @@ async fn connect_or_start(dir: &DataplaneDir, program: &Path) -> io::Result<Unix
     // The join token and the socket to the service manager are the agent's alone.
     command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET");
     let mut child = command.stdout(log.try_clone()?).stderr(log).spawn()?;
-    loop {
-        sleep(CONNECT_EVERY).await;
-        if let Ok(stream) = UnixStream::connect(dir.socket()).await {
-            return Ok(stream);
-        }
-        if let Some(status) = child.try_wait()? {
-            return Err(io::Error::other(status.to_string()));
-        }
+    tokio::select! {
+        stream = connected() => Ok(stream),
+        status = child.wait() => Err(io::Error::other(status?.to_string())),
     }
 }
 

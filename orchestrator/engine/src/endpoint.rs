@@ -62,8 +62,8 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
         address: service.address,
         mode: connectivity.map_or(EndpointMode::Dnsrr, |connectivity| connectivity.endpoint_mode),
         aliases: networks::of(state, service),
-        internal: networks::is_internal(service, internal),
-        borrowed: isolation.borrows_network(),
+        internal: networks::is_internal(state, service, internal),
+        borrowed: state.tasks_of(&service.key).any(|task| task.container.isolation.borrows_network()),
         on_lost_nodes: lost.flat_map(|task| only_v4(&task.addresses)).collect(),
         expects_endpoint: state.tasks_of(&service.key).any(|task| task.is_wanted() && will_run(task)),
     }

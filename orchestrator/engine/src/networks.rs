@@ -2,6 +2,7 @@
 
 use proto::endpoint::OPEN_NETWORK;
 use proto::id::{ProjectName, ServiceKey};
+use proto::node::FEATURE_OVERLAY;
 use proto::spec::{EndpointMode, NetworkAttachment, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,16 +20,29 @@ fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &NetworkAttach
     keys.map(|key| (key, spec.connectivity.as_ref().and_then(|c| c.networks.get(key)).unwrap_or(PLAIN)))
 }
 
+/// The spec that decides a service's networks. After a change to a `network_mode`, containers from before are still on
+/// the bridge: they keep the networks that they had, for as long as they exist.
+fn governing<'a>(state: &'a State, service: &'a Service) -> &'a ServiceSpec {
+    let mut tasks = state.tasks_of(&service.key);
+    if service.spec.container.isolation.is_on_bridge() || !tasks.any(|task| task.container.isolation.is_on_bridge()) {
+        return &service.spec;
+    }
+    let releases = state.project(&service.key.project).into_iter().flat_map(|project| project.releases.iter().rev());
+    let rolled_out = service.rollout.iter().flat_map(|rollout| &rollout.from).map(|from| &*from.spec);
+    let mut earlier = releases.filter_map(|release| release.spec.services.get(&service.key.service)).chain(rolled_out);
+    earlier.find(|spec| spec.container.isolation.is_on_bridge()).unwrap_or(&service.spec)
+}
+
 /// The service whose network namespace this one uses: another for `network_mode: service:NAME`, else itself.
 pub fn owner<'a>(state: &'a State, service: &'a Service) -> &'a Service {
-    let named = service.spec.container.isolation.network_of.clone();
+    let named = governing(state, service).container.isolation.network_of.clone();
     let key = named.map(|name| ServiceKey { project: service.key.project.clone(), service: name });
     key.and_then(|key| state.service(&key)).map_or(service, |owner| owner)
 }
 
 /// A service's networks, each with the service's aliases there.
 pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>> {
-    let (project, spec) = (&service.key.project, &service.spec);
+    let (project, spec) = (&service.key.project, governing(state, service));
     let container = &spec.container;
     let everywhere = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());
     // A service on the host's network is found by all of its project.
@@ -37,7 +51,7 @@ pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>
         false => vec![owner(state, service)],
     };
     let mut networks: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (key, on) in sources.into_iter().flat_map(|source| attachments(&source.spec)) {
+    for (key, on) in sources.into_iter().flat_map(|source| attachments(governing(state, source))) {
         let aliases = spec.aliases.get(key).into_iter().flatten().cloned().chain(everywhere.clone());
         networks.entry(on.name_in_cluster(project, key)).or_default().extend(aliases);
     }
@@ -55,19 +69,24 @@ pub fn internal(state: &State) -> BTreeSet<String> {
 }
 
 /// Whether none of a service's networks has a way out. Another project's word counts only for `external` networks.
-pub fn is_internal(service: &Service, internal: &BTreeSet<String>) -> bool {
-    attachments(&service.spec).all(|(key, on)| {
+pub fn is_internal(state: &State, service: &Service, internal: &BTreeSet<String>) -> bool {
+    attachments(governing(state, owner(state, service))).all(|(key, on)| {
         on.internal || on.external && internal.contains(&on.name_in_cluster(&service.key.project, key))
     })
 }
 
 /// What an apply of `project` changes for the network, that its author may not expect.
 pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> Vec<String> {
-    let (mut notices, mut now_vip) = (Vec::new(), Vec::new());
+    let (mut notices, mut now_vip, mut lonely, mut outdated) =
+        (Vec::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
     // Worked out only if the networks of a service change.
     let mut everybody = None;
     for service in after.services_of(project).filter(|service| !service.removing) {
         let Some(connectivity) = &service.spec.connectivity else { continue };
+        let nodes = after.tasks_of(&service.key).filter_map(|task| after.node(task.node));
+        outdated.extend(
+            nodes.filter(|node| !node.info.features.contains(FEATURE_OVERLAY)).map(|node| node.info.hostname.clone()),
+        );
         let old = before.service(&service.key);
         let (was_on, is_on) = (old.map(|old| of(before, old)).unwrap_or_default(), of(after, service));
         let is_first_vip = was_on.contains_key(OPEN_NETWORK) && connectivity.endpoint_mode == EndpointMode::Vip;
@@ -86,6 +105,17 @@ pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> V
             ));
         }
         notices.extend(others().find_map(|other| clash(&service.key, &is_on, other)));
+        for (key, on) in attachments(&service.spec).filter(|(_, on)| on.external) {
+            let network = on.name_in_cluster(project, key);
+            if !others().any(|other| other.key.project != *project && other.after.contains_key(&network)) {
+                lonely.insert(network);
+            }
+        }
+    }
+    notices.extend(lonely.iter().map(|network| format!("no other project is on the external network `{network}` yet")));
+    if !outdated.is_empty() {
+        let nodes = listed(outdated.into_iter().collect());
+        notices.push(format!("networks are not separated on {nodes}; upgrade the agent there"));
     }
     if !now_vip.is_empty() {
         notices.push(format!(
@@ -107,7 +137,7 @@ struct Membership<'a> {
 
 fn memberships<'a>(before: &State, after: &'a State) -> Vec<Membership<'a>> {
     let earlier = |key| before.service(key).map(|old| of(before, old)).unwrap_or_default();
-    let staying = after.services().filter(|service| !service.removing);
+    let staying = after.services().filter(|s| !s.removing && !s.spec.container.isolation.no_network);
     staying.map(|s| Membership { key: &s.key, before: earlier(&s.key), after: of(after, s) }).collect()
 }
 

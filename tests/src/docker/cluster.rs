@@ -43,7 +43,12 @@ impl Cluster {
         for at in 0..count {
             cluster.start(at);
             until_true("the node is ready", || {
-                cluster.hosts[0].get("nodes").iter().filter(|node| node["state"] == "ready").count() > at
+                cluster.hosts[0]
+                    .get("nodes")
+                    .iter()
+                    .filter(|node| node["state"] == "ready" && node["engine_version"] != "")
+                    .count()
+                    > at
             });
         }
         until_true("all have their tunnels", || {

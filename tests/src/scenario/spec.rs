@@ -24,6 +24,7 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
                 spec.aliases.entry("default".to_owned()).or_default().insert(value.to_owned());
             }
             "network" => join(&mut spec, value)?,
+            "host-network" => container.isolation.host_network = parse(value)?,
             "network-of" => container.isolation.network_of = Some(parse(value)?),
             "order" if value == "stop-first" => spec.update.order = Some(UpdateOrder::StopFirst),
             "parallelism" => spec.update.parallelism = parse(value)?,

@@ -112,6 +112,7 @@ fn lower_sections(
     volumes_from::apply(cx, &mut services);
     pre_start::add(cx, &mut services);
     across::check(cx, &mut services);
+    networks::check_links(cx, &services);
     networks::check_ipv6_addresses(cx, &services);
     let blobs = blobs::contents(cx, &services, &origins);
     let builds = services.iter_mut().filter_map(|s| Some((s.name.clone(), s.build.take()?))).collect();

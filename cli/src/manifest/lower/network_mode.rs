@@ -51,6 +51,12 @@ fn of_host(cx: &mut Context<'_>, field: &Field<'_>, service: &mut Service) {
         service.ports.clear();
         service.spec.ports.clear();
     }
+    if service.spec.replicas > 1 && service.spec.placement.max_per_node != 1 {
+        cx.notice(
+            field.at,
+            "replicas on one node share the host's ports; if they listen, write `max_replicas_per_node: 1`",
+        );
+    }
     Arc::make_mut(&mut service.spec.container).isolation.host_network = true;
     stop_first(service);
 }

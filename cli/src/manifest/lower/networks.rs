@@ -205,7 +205,8 @@ fn joined_one(cx: &mut Context<'_>, name: &str, field: &Field<'_>, joined: &mut 
     for key in ["ipv4_address", "ipv6_address"] {
         let Some(field) = keys.take(key) else { continue };
         let Some(text) = cx.filled_text(&field) else { continue };
-        match text.parse() {
+        match text.parse::<IpAddr>() {
+            Ok(ip) if ip.is_ipv4() != (key == "ipv4_address") => cx.mismatch(&field, "an address of that family"),
             Ok(IpAddr::V4(ip)) => joined.settings.entry(name.to_owned()).or_default().ipv4_address = Some(ip),
             Ok(ip) => joined.addresses.push(FixedAddress { ip, path: field.path, at: field.at }),
             Err(_) => cx.mismatch(&field, "an address"),
@@ -262,6 +263,19 @@ pub fn mac_address(
         *order = Some(UpdateOrder::StopFirst);
     }
     Some(text.replace('-', ":").to_ascii_lowercase())
+}
+
+/// `links` give another name, not a connection.
+pub fn check_links(cx: &mut Context<'_>, services: &[Service]) {
+    let on_bridge = || services.iter().filter(|service| service.spec.container.isolation.is_on_bridge());
+    let networks: BTreeMap<_, _> = on_bridge().map(|service| (&service.name, &service.spec.networks)).collect();
+    for Service { name, at, spec, .. } in on_bridge() {
+        for target in
+            spec.links.values().filter(|target| networks.get(target).is_some_and(|on| on.is_disjoint(&spec.networks)))
+        {
+            cx.notice(*at, format!("`{name}` links to `{target}`, but cannot reach it: they share no network"));
+        }
+    }
 }
 
 /// Containers get no fixed IPv6 address: that is an error if the manifest uses one elsewhere, else a notice.

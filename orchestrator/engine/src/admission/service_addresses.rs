@@ -83,6 +83,10 @@ fn pool(name: &ServiceName, connectivity: &Connectivity, range: Cidr) -> Result<
                 let hint = format!("choose addresses in {range}, or remove them and use the services' names");
                 return Err(FieldProblem { field, message, hint });
             }
+            if let Some(subnet) = on.subnet.filter(|subnet| !subnet.contains(net.address())) {
+                let message = format!("{text} is not within {subnet}, the subnet of network `{network}`");
+                return Err(FieldProblem { field, message, hint: "choose an address in that subnet".to_owned() });
+            }
             if net.prefix() == 32 && narrowest.0.prefix() == 32 && net != narrowest.0 {
                 let message =
                     format!("`{name}` has one address on all its networks, and that is {}", narrowest.0.address());

@@ -56,14 +56,16 @@ fn link(state: &State, caller: &Service, callee: &Service) -> Result<String, Obs
     if caller.spec.container.isolation.host_network {
         return Ok(format!("{} is on the host's network, which reaches every container", caller.key));
     }
-    if callee.spec.container.isolation.host_network
-        && networks::is_internal(networks::owner(state, caller), &networks::internal(state))
+    if callee.spec.container.isolation.host_network && networks::is_internal(state, caller, &networks::internal(state))
     {
         let cause = format!("all networks of {} are internal, and {} is on the host's", caller.key, callee.key);
-        return Err((cause, format!("add a network that is not internal to {}", caller.key)));
+        return Err((cause, format!("add a network that is not internal to {}", networks::owner(state, caller).key)));
     }
     let theirs = networks::of(state, callee);
     match networks::of(state, caller).into_keys().rfind(|network| theirs.contains_key(network)) {
+        Some(_) if callee.spec.container.isolation.host_network => {
+            Ok(format!("{} is on the host's network", callee.key))
+        }
         Some(open) if open == OPEN_NETWORK => Ok("both were applied before networks were separated".to_owned()),
         Some(network) => Ok(format!("both are on network {network}")),
         None => Err((
