@@ -34,7 +34,8 @@ pub fn in_a_word(project: &Project, services: impl Iterator<Item = ServiceState>
 /// Maps the worst service's status to the project's.
 fn of_worst(service: ServiceState) -> ServiceState {
     match service {
-        ServiceState::Waiting | ServiceState::Updating => ServiceState::Starting,
+        // A service that is pruned does not make its project one that is being deleted.
+        ServiceState::Waiting | ServiceState::Updating | ServiceState::Deleting => ServiceState::Starting,
         ServiceState::Failed | ServiceState::Paused | ServiceState::RollingBack => ServiceState::Degraded,
         other => other,
     }
