@@ -125,8 +125,7 @@ fn security_option(cx: &mut Context<'_>, item: &Field<'_>) -> Option<String> {
     let (key, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
     match (key, value) {
         ("no-new-privileges", "" | "true") => Some("no-new-privileges=true".to_owned()),
-        // Docker's default.
-        ("no-new-privileges", "false") => None,
+        ("no-new-privileges", "false") => Some("no-new-privileges=false".to_owned()),
         ("seccomp", "unconfined" | "builtin") => Some(format!("seccomp={value}")),
         ("seccomp", path) if !path.is_empty() => seccomp(cx, item, path),
         ("apparmor" | "label", value) if !value.is_empty() => Some(format!("{key}={value}")),

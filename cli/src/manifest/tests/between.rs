@@ -90,3 +90,11 @@ fn a_service_on_anothers_network_is_replaced_with_it_and_publishes_nothing_itsel
     assert!(app.depends_on[app.container.isolation.network_of.as_ref().expect("its owner")].restart);
     assert!(refused(&manifest(", ports: ['80:80']")).contains("move it to `vpn`"));
 }
+
+#[test]
+fn the_opt_out_of_no_new_privileges_reaches_the_agent() {
+    let loaded =
+        world().load("services:\n  a: {image: a, security_opt: ['no-new-privileges:false']}\n").expect("it is valid");
+    let service = loaded.spec.services.values().next().expect("one service");
+    assert_eq!(service.container.isolation.security_opt, ["no-new-privileges=false"]);
+}
