@@ -134,7 +134,7 @@ impl Ledger {
         // Persist before reporting anything, so that counters still advance after another crash. A full disk is not
         // fatal.
         if let Err(error) = self.keep_memory(&memory) {
-            tracing::error!(%error, "the memory could not be kept");
+            tracing::error!(%error, "cannot save the task state to disk");
         }
         Ok(memory)
     }

@@ -1,7 +1,7 @@
-//! Desired against observed: what this node must do now, and when that could change by itself.
+//! Compares desired with observed state and returns the node's next actions and deadline.
 //!
-//! Never remembers: everything it relies on is an argument, and asking twice gives the same answer. Stops come before
-//! starts; a container whose task no set mentions is touched only on a verdict. Called by the worker.
+//! Pure and deterministic. Stops come before starts. An unassigned container is touched only when the server orders it.
+//! Called by the worker.
 
 use proto::assignment::{Assignment, AssignmentSet, Desired, Verdict};
 use proto::digest::short_hash;
@@ -17,7 +17,7 @@ use super::observed::{Container, ContainerState, Observed};
 use super::task_state::{self, CreateOptions, NextStep};
 use super::volumes;
 
-/// What to do now, in order. Empty before the first whole list.
+/// The actions to take now, in order. Empty until a full container list has been observed.
 pub fn diff(set: &AssignmentSet, observed: &Observed, memory: &Memory, now: Time) -> Vec<Action> {
     if !observed.is_complete() {
         return Vec::new();
@@ -37,7 +37,7 @@ pub fn diff(set: &AssignmentSet, observed: &Observed, memory: &Memory, now: Time
     actions
 }
 
-/// When `diff` could answer otherwise although nothing happens.
+/// The earliest time at which `diff` could change without any new event.
 pub fn next_deadline(set: &AssignmentSet, observed: &Observed, memory: &Memory, now: Time) -> Option<Time> {
     if !observed.is_complete() {
         return None;
@@ -56,7 +56,7 @@ pub fn next_deadline(set: &AssignmentSet, observed: &Observed, memory: &Memory, 
     tasks.chain(others.filter(|at| *at > now)).min()
 }
 
-/// Containers of ours that no set mentions, for the server to judge.
+/// Containers with our labels whose task is not assigned here. The server decides whether to stop them.
 pub fn strangers(set: &AssignmentSet, observed: &Observed) -> Vec<Stranger> {
     observed
         .containers()
@@ -103,8 +103,7 @@ fn without_network<'a>(assignment: &Assignment, observed: &'a Observed, task: &T
     owners.all(|owner| since(owner) > Some(joined_at)).then_some(container)
 }
 
-/// Of two containers of a slot the one that stays has the name that people expect: one that drains gives it up, and the one
-/// that was made beside it gets it.
+/// During a replacement, moves the slot's canonical container name from the draining container to its successor.
 fn rename(
     set: &AssignmentSet,
     assignment: &Assignment,
@@ -124,7 +123,7 @@ fn rename(
     Some(Step::Rename { container: container.id.clone(), name })
 }
 
-/// A container of a task that stays runs in the same slot.
+/// Whether a replacement task's container is already running in the same slot.
 fn has_successor(set: &AssignmentSet, assignment: &Assignment, observed: &Observed) -> bool {
     let stays = |c: &Container| set.tasks.get(&c.task).is_some_and(|a| a.desired == Desired::Run);
     let mut others = observed.containers().filter(|c| c.slot == assignment.slot && c.service == assignment.service);
@@ -134,7 +133,7 @@ fn has_successor(set: &AssignmentSet, assignment: &Assignment, observed: &Observ
 fn report(set: &AssignmentSet, assignment: &Assignment, task: &TaskMemory) -> Option<Action> {
     let unsaid = task.status.sequence > task.reported;
     let stopped = assignment.desired == Desired::Stop && task.status.phase == Phase::Stopped;
-    // A stop is confirmed anew for each set that still asks for it.
+    // Report the stop again for each new assignment set that still requests it.
     let unconfirmed = stopped && task.confirmed != Some((set.epoch, set.revision));
     (unsaid || unconfirmed).then(|| Action::Report { task: assignment.task, status: task.status.clone() })
 }
@@ -146,8 +145,7 @@ fn cancel(assignment: &Assignment, task: &TaskMemory) -> Option<Action> {
     (assignment.desired == Desired::Stop && making).then_some(Action::Cancel { task: assignment.task })
 }
 
-/// An earlier container of the same slot must go and is still there. One that drains does not count: another takes over
-/// from it, and both run side by side.
+/// Whether an old container in the same slot must be removed first. A draining one may run alongside its successor.
 fn is_blocked(set: &AssignmentSet, assignment: &Assignment, observed: &Observed) -> bool {
     observed.containers().any(|c| {
         c.task != assignment.task && c.slot == assignment.slot && c.service == assignment.service && must_go(set, c)
@@ -161,7 +159,7 @@ fn must_go(set: &AssignmentSet, container: &Container) -> bool {
     }
 }
 
-/// The name people expect, and one that nobody else has.
+/// The canonical container name, and a fallback with a unique suffix.
 fn names(set: &AssignmentSet, assignment: &Assignment) -> [String; 2] {
     let asked = assignment.container.container_name.clone().filter(|_| assignment.slot.0 == 1);
     let name = asked.unwrap_or_else(|| container_name(&assignment.service, assignment.slot));

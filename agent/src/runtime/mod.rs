@@ -207,7 +207,7 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     async fn name_image(&self, _reference: &str, _name: &str) -> Result<(), RuntimeError> {
         Ok(())
     }
-    /// Removes an image that no container is made from. An absent one is Ok; one in use, or with several names, is `Conflict`.
+    /// Removes an unused image. An absent one is Ok; one in use, or with several tags, is `Conflict`.
     async fn remove_image(&self, _id: &str) -> Result<(), RuntimeError> {
         Ok(())
     }

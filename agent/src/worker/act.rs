@@ -201,7 +201,7 @@ impl Worker {
         let (ledger, memory, events) = (Arc::clone(&self.parts.ledger), self.memory.clone(), self.events.clone());
         tokio::task::spawn_blocking(move || {
             if let Err(error) = ledger.keep_memory(&memory) {
-                tracing::error!(%error, "the memory could not be kept");
+                tracing::error!(%error, "cannot save the task state to disk");
             }
             let _ = events.send(Event::Written);
         });

@@ -169,13 +169,13 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
     worker.cancels.values().for_each(CancellationToken::cancel);
     worker.making.close();
     if tokio::time::timeout(END_WITHIN, worker.making.wait()).await.is_err() {
-        tracing::warn!("the engine did not finish in time; the next agent looks what came of it");
+        tracing::warn!("exiting with Docker calls in flight; their results are checked at the next start");
     }
     if halt.is_cancelled() {
         worker.memory.halt();
     }
     if let Err(error) = worker.parts.ledger.keep_memory(&worker.memory) {
-        tracing::error!(%error, "the memory could not be kept");
+        tracing::error!(%error, "cannot save the task state to disk");
     }
 }
 
@@ -270,7 +270,7 @@ impl Worker {
             }
             Event::VolumeEnded { name, result } => {
                 if let Err(error) = &result {
-                    tracing::warn!(%error, volume = name, "a volume is not removed yet");
+                    tracing::warn!(%error, volume = name, "cannot remove a volume; will retry");
                 }
                 self.memory.settle_volume(&name, result.is_ok(), now);
             }
@@ -286,7 +286,7 @@ impl Worker {
 
     fn engine_lost(&mut self, error: &RuntimeError) {
         if self.engine_problem.is_empty() {
-            tracing::warn!(%error, "the engine is lost; what runs is left as it is");
+            tracing::warn!(%error, "lost the connection to Docker; containers are left as they are");
         }
         self.engine_problem = error.to_string();
         self.observed.doubt();

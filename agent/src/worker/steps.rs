@@ -193,14 +193,14 @@ impl StepRunner {
             (Some(image), PullPolicy::Always) if spec.has_fixed_image() => return Ok(image),
             (None, _) if !spec.image_id.is_empty() => {
                 let why = format!(
-                    "image `{}` as this release has it is not on this node and in no registry; load it here, too, or apply again with another",
+                    "image `{}` is pinned to an id that is not on this node or in a registry; load it here, or apply another image",
                     spec.image
                 );
                 return Err(StepError::Trouble(Trouble::Fetch(why)));
             }
             (None, PullPolicy::Never) => {
                 let why =
-                    format!("image `{reference}` is not on this node and `pull_policy: never` forbids to pull it");
+                    format!("image `{reference}` is not on this node and `pull_policy: never` forbids pulling it");
                 return Err(StepError::Trouble(Trouble::Fetch(why)));
             }
             (_, PullPolicy::Missing | PullPolicy::Always) => {}
@@ -213,7 +213,7 @@ impl StepRunner {
             let _ = self.runtime.name_image(reference, &spec.image).await;
         }
         let gone =
-            || StepError::Trouble(Trouble::Fetch(format!("image `{reference}` is not there after it was pulled")));
+            || StepError::Trouble(Trouble::Fetch(format!("image `{reference}` is missing after it was pulled")));
         self.runtime.image(reference).await?.ok_or_else(gone)
     }
 
