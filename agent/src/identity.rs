@@ -9,7 +9,7 @@ use proto::id::NodeId;
 use proto::join_token::{JoinToken, TokenError, TokenKind};
 use proto::limits::JOIN_TOKEN_MAX_BYTES;
 use proto::peer::{
-    EnrolError, KeptError, KeyError, PrivateKey, Remote, StoredIdentity, enrol, now_ms, renew, sleep_until,
+    EnrolError, IdentityFileError, KeyError, PrivateKey, Remote, StoredIdentity, enrol, now_ms, renew, sleep_until,
 };
 use std::fs::File;
 use std::io::{self, Read};
@@ -51,7 +51,7 @@ pub enum IdentityError {
     Enrol(#[from] EnrolError),
     /// The identity file on disk is unusable.
     #[error("the identity in {dir} cannot be used: {cause}; a fresh join token repairs it")]
-    StoredIdentity { dir: PathBuf, cause: KeptError },
+    StoredIdentity { dir: PathBuf, cause: IdentityFileError },
     #[error("the agent was stopped before it joined the cluster")]
     Stopped,
 }
@@ -77,7 +77,7 @@ pub async fn establish(
     let stored = match ledger.identity()? {
         Some(bytes) => match StoredIdentity::read(&bytes) {
             Ok(stored) => Some(stored),
-            Err(cause @ KeptError::Newer(_)) => return Err(unusable(cause)),
+            Err(cause @ IdentityFileError::Newer(_)) => return Err(unusable(cause)),
             Err(cause) => {
                 tracing::error!(%cause, "the node's identity is damaged; a join token is needed");
                 None

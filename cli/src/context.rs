@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use proto::join_token::JoinToken;
-use proto::peer::{self, KeptError, PrivateKey, Remote, StoredIdentity, usable_addresses};
+use proto::peer::{self, IdentityFileError, PrivateKey, Remote, StoredIdentity, usable_addresses};
 
 use crate::exit::{Exit, Failure};
 use crate::paths::Places;
@@ -212,7 +212,7 @@ fn absent(name: &str, others: &[String]) -> Failure {
     }
 }
 
-fn unusable(name: &str, error: &KeptError) -> Failure {
+fn unusable(name: &str, error: &IdentityFileError) -> Failure {
     Failure::refused(format!("context {name} cannot be used: {error}"))
         .hint(format!("remove it with `ctl context remove {name}` and add it again"))
 }

@@ -212,8 +212,7 @@ impl StepRunner {
             // The tag is cosmetic; the digest decides which image runs.
             let _ = self.runtime.name_image(reference, &spec.image).await;
         }
-        let gone =
-            || StepError::Trouble(Trouble::Fetch(format!("image `{reference}` is missing after it was pulled")));
+        let gone = || StepError::Trouble(Trouble::Fetch(format!("image `{reference}` is missing after it was pulled")));
         self.runtime.image(reference).await?.ok_or_else(gone)
     }
 

@@ -18,7 +18,7 @@ use crate::args::{ClusterInitArgs, ClusterJoinArgs, HostArgs};
 use crate::client::Client;
 use crate::dev::checks;
 use crate::exit::{Exit, Failure};
-use crate::host::layout::{AgentWords, Layout, Leads, Role, next_line};
+use crate::host::layout::{AgentOptions, Layout, Role, ServerLocation, next_line};
 use crate::host::processes::{self, StartedProgram};
 use crate::host::units;
 use crate::output::style::{DIM, paint};
@@ -44,8 +44,8 @@ fn mode(session: &Session, args: &HostArgs) -> Mode {
     }
 }
 
-fn told(args: &HostArgs) -> AgentWords {
-    AgentWords {
+fn told(args: &HostArgs) -> AgentOptions {
+    AgentOptions {
         docker: args.docker.clone(),
         name: args.name.clone(),
         advertise_ip: args.advertise_ip,
@@ -69,11 +69,11 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
                 .hint("set it with --listen IP")
         })?,
     };
-    let (leads, words) = (Leads::Here, told(&args.host));
+    let (location, words) = (ServerLocation::Here, told(&args.host));
     let (socket, program) = match mode(session, &args.host) {
         Mode::Units => {
             let program = installed()?;
-            processes::write(&units::files(Some(listen), &leads, &words, None))?;
+            processes::write(&units::files(Some(listen), &location, &words, None))?;
             processes::enable(&units::units(&[Role::Server, Role::Agent]))?;
             let socket = Layout::of_system().api_socket();
             wait_ready(&socket).await?;
@@ -89,7 +89,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
             let answers = async || Client::connect(&socket).await.map(drop).map_err(|e| e.to_string());
             processes::until(&layout, Role::Server, &mut begun, READY_WITHIN, "waiting for the server", answers)
                 .await?;
-            let agent = layout.agent_words(&leads, &words);
+            let agent = layout.agent_words(&location, &words);
             let mut begun = processes::begin(&layout, Role::Agent, &program, &agent).await?;
             tell(session, "agent", &begun, &layout, Role::Agent);
             let ready = async || Client::of_ready_node(&socket).await.map(drop);
@@ -122,11 +122,11 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
     check(&args.host).await?;
     let servers: Vec<String> = args.servers.iter().map(|server| with_port(server, AGENTS_PORT)).collect();
     let token = token_text::read(session, args.token_file.as_deref(), TokenKind::Agent)?.map(|given| given.text);
-    let (leads, words) = (Leads::To(servers), told(&args.host));
+    let (location, words) = (ServerLocation::To(servers), told(&args.host));
     match mode(session, &args.host) {
         Mode::Units => {
             installed()?;
-            processes::write(&units::files(None, &leads, &words, token.as_deref()))?;
+            processes::write(&units::files(None, &location, &words, token.as_deref()))?;
             processes::enable(&units::units(&[Role::Agent]))?;
             session.terminal.say("the agent runs; `ctl get nodes` on the first host shows it");
         }
@@ -138,7 +138,7 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
                 return Err(Failure::usage("there is no join token, and this host has not joined the cluster yet")
                     .hint("paste the whole line, or name a file with --token-file"));
             }
-            let mut line = layout.agent_words(&leads, &words);
+            let mut line = layout.agent_words(&location, &words);
             if let Some(file) = token_file(session, args, &layout, token.as_deref())? {
                 line.extend(["--token-file".into(), file.into()]);
             }

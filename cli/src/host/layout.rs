@@ -26,7 +26,7 @@ pub struct Layout {
 
 /// Agent options other than the server address.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct AgentWords {
+pub struct AgentOptions {
     /// The Docker endpoint; `None` for the default socket.
     pub docker: Option<String>,
     /// Extra privileges that containers may request (`--allow`).
@@ -37,7 +37,7 @@ pub struct AgentWords {
     pub advertise_ip: Option<Ipv4Addr>,
 }
 
-impl AgentWords {
+impl AgentOptions {
     /// The flags that say what the node is: labels, name and address.
     pub fn node_flags(&self) -> impl Iterator<Item = (&'static str, String)> {
         let labels = self.labels.iter().map(|label| ("--label", label.clone()));
@@ -49,7 +49,7 @@ impl AgentWords {
 
 /// Where the agent finds its server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Leads {
+pub enum ServerLocation {
     /// On this host.
     Here,
     /// On other hosts, as `HOST:PORT`.
@@ -124,11 +124,11 @@ impl Layout {
     }
 
     /// Arguments for the agent. The join token is left out, because any process can read a command line.
-    pub fn agent_words(&self, leads: &Leads, told: &AgentWords) -> Vec<OsString> {
+    pub fn agent_words(&self, location: &ServerLocation, told: &AgentOptions) -> Vec<OsString> {
         let mut words: Vec<OsString> = vec!["--data-dir".into(), self.agent.clone().into()];
-        match leads {
-            Leads::Here => words.extend(["--server-socket".into(), self.run.join("agents.sock").into()]),
-            Leads::To(servers) => words.extend(["--join".into(), servers.join(",").into()]),
+        match location {
+            ServerLocation::Here => words.extend(["--server-socket".into(), self.run.join("agents.sock").into()]),
+            ServerLocation::To(servers) => words.extend(["--join".into(), servers.join(",").into()]),
         }
         if let Some(docker) = &told.docker {
             words.extend(["--docker".into(), docker.into()]);
@@ -162,7 +162,7 @@ mod tests {
             text(layout.server_words("10.0.0.1".parse().ok())),
             "--bootstrap --data-dir /w/server --run-dir /w/run --seal-key /w/keys/seal.key --listen 10.0.0.1"
         );
-        let told = AgentWords {
+        let told = AgentOptions {
             name: None,
             advertise_ip: None,
             docker: Some("unix:///d.sock".into()),
@@ -170,12 +170,12 @@ mod tests {
             labels: vec!["disk=ssd".into()],
         };
         assert_eq!(
-            text(layout.agent_words(&Leads::Here, &told)),
+            text(layout.agent_words(&ServerLocation::Here, &told)),
             "--data-dir /w/agent --server-socket /w/run/agents.sock --docker unix:///d.sock --allow devices,net-raw --label disk=ssd"
         );
-        let there = Leads::To(vec!["a:7421".into(), "b:7421".into()]);
+        let there = ServerLocation::To(vec!["a:7421".into(), "b:7421".into()]);
         assert_eq!(
-            text(layout.agent_words(&there, &AgentWords::default())),
+            text(layout.agent_words(&there, &AgentOptions::default())),
             "--data-dir /w/agent --join a:7421,b:7421"
         );
         assert!(!layout.key.starts_with(&layout.server) && !layout.key.starts_with(&layout.agent));

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::layout::{AgentWords, Leads, Role};
+use super::layout::{AgentOptions, Role, ServerLocation};
 
 /// This directory exists if the host runs systemd.
 pub const MANAGER: &str = "/run/systemd/system";
@@ -32,7 +32,12 @@ pub fn units(roles: &[Role]) -> Vec<&'static str> {
 }
 
 /// The configuration files for this host's units. `token`: the join token, if the servers are remote.
-pub fn files(listen: Option<IpAddr>, leads: &Leads, told: &AgentWords, token: Option<&str>) -> Vec<UnitFile> {
+pub fn files(
+    listen: Option<IpAddr>,
+    location: &ServerLocation,
+    told: &AgentOptions,
+    token: Option<&str>,
+) -> Vec<UnitFile> {
     let mut files = Vec::new();
     if let Some(listen) = listen {
         files.push(UnitFile { path: SERVER_ENV, content: format!("WHERRY_LISTEN={listen}\n"), replaced: false });
@@ -44,17 +49,17 @@ pub fn files(listen: Option<IpAddr>, leads: &Leads, told: &AgentWords, token: Op
         files.push(UnitFile { path: AGENT_ENV, content: environment, replaced: false });
     }
     let flags: String = told.node_flags().map(|(flag, value)| format!(" {flag} {value}")).collect();
-    let line = match leads {
-        Leads::To(servers) => Some(format!("--join {} --token-file {TOKEN}{flags}", servers.join(","))),
-        Leads::Here if flags.is_empty() => None,
-        Leads::Here => Some(format!("--server-socket /run/wherry/agents.sock{flags}")),
+    let line = match location {
+        ServerLocation::To(servers) => Some(format!("--join {} --token-file {TOKEN}{flags}", servers.join(","))),
+        ServerLocation::Here if flags.is_empty() => None,
+        ServerLocation::Here => Some(format!("--server-socket /run/wherry/agents.sock{flags}")),
     };
     if let Some(line) = line {
         // The empty `ExecStart=` clears the one from the packaged unit.
         let content = format!("[Service]\nExecStart=\nExecStart=/usr/local/bin/wherry agent {line}\n");
         files.push(UnitFile { path: JOIN, content, replaced: false });
     }
-    if let (Leads::To(_), Some(token)) = (leads, token) {
+    if let (ServerLocation::To(_), Some(token)) = (location, token) {
         files.push(UnitFile { path: TOKEN, content: format!("{token}\n"), replaced: true });
     }
     files
@@ -66,15 +71,16 @@ mod tests {
 
     #[test]
     fn the_first_host_says_where_it_listens_and_nothing_else() {
-        let files = files("10.0.0.1".parse().ok(), &Leads::Here, &AgentWords::default(), None);
+        let files = files("10.0.0.1".parse().ok(), &ServerLocation::Here, &AgentOptions::default(), None);
         assert_eq!(files, [UnitFile { path: SERVER_ENV, content: "WHERRY_LISTEN=10.0.0.1\n".into(), replaced: false }]);
         assert_eq!(units(&[Role::Server, Role::Agent]), ["wherry-server", "wherry-agent"]);
     }
 
     #[test]
     fn the_next_host_has_a_token_in_a_file_and_not_on_a_command_line() {
-        let told = AgentWords { allow: vec!["host-paths".into()], labels: vec!["a=b".into()], ..AgentWords::default() };
-        let files = files(None, &Leads::To(vec!["10.0.0.1:7421".into()]), &told, Some("wherry-agent-x"));
+        let told =
+            AgentOptions { allow: vec!["host-paths".into()], labels: vec!["a=b".into()], ..AgentOptions::default() };
+        let files = files(None, &ServerLocation::To(vec!["10.0.0.1:7421".into()]), &told, Some("wherry-agent-x"));
         let of = |path: &str| files.iter().find(|f| f.path == path).map(|f| f.content.as_str()).unwrap_or_default();
         assert_eq!(of(AGENT_ENV), "WHERRY_ALLOW=host-paths\n");
         assert_eq!(

@@ -132,7 +132,7 @@ mod tests {
             ("pending", "0/1", ""),
             ("waiting", "0/1", "waits for `db` to be healthy (it is starting)"),
             ("waiting", "0/1", "waits for `db` to be healthy (it is degraded)"),
-            ("starting", "0/1", "web.1: its node has not begun"),
+            ("starting", "0/1", "web.1: its node has not started it yet"),
             ("starting", "0/1", "web.1: image and container are being prepared"),
             ("failed", "0/1", "web.1: exit code 1"),
             ("starting", "0/1", "web.1: its process is being started"),

@@ -1,6 +1,6 @@
-//! Is this spec acceptable now? Limits, names, references and ports that two services want.
+//! Validates a project spec against the current State: limits, names, references and port conflicts.
 //!
-//! Never asks whether a node can hold it: that is placement's, and the answer of `ctl why`.
+//! Does not check whether any node can run it; that is left to placement and reported by `ctl why`.
 
 pub mod labels;
 pub(crate) mod service_addresses;
@@ -15,7 +15,7 @@ use super::outcome::FieldProblem;
 use super::placement::constraint::{ATTRIBUTES, LABEL_PREFIX, is_attribute};
 use super::state::State;
 
-/// Everything that is wrong with it; empty when it is acceptable.
+/// Returns all problems with the spec; empty if it is valid.
 pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     let mut problems = Vec::new();
     if spec.services.is_empty() {
@@ -145,7 +145,7 @@ fn cycles(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
     }
 }
 
-/// A further name is one service's, and no other's own name: whoever asks for a service must not get another one.
+/// Checks that each alias belongs to one service and is not another's name, so that DNS names are unambiguous.
 fn aliases(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
     let mut owners: BTreeMap<&str, &ServiceName> = BTreeMap::new();
     for (name, service) in &spec.services {
@@ -158,7 +158,7 @@ fn aliases(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
                 }
                 if let Some(owner) = owners.insert(alias, name).filter(|owner| *owner != name) {
                     let message = format!("alias `{alias}` is an alias of `{owner}`, too");
-                    problems.push(problem(&field, &message, "an alias is one service's: choose another one"));
+                    problems.push(problem(&field, &message, "an alias can belong to only one service; choose another"));
                 }
             }
         }
@@ -191,10 +191,10 @@ fn find_cycle(
     None
 }
 
-/// Who publishes a port, and how.
+/// A published port and the service that publishes it.
 type Owner = (ProjectName, ServiceName, PortSpec);
 
-/// A port of the cluster belongs to one service.
+/// Checks that each published port is used by only one service in the cluster.
 fn ports(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
     let mut wanted: BTreeMap<(Protocol, u16), Vec<Owner>> = BTreeMap::new();
     for service in state.services().filter(|s| s.key.project != spec.name && !s.removing) {

@@ -1,4 +1,4 @@
-//! State in words: what is, why, and what happens next. Judgements shown to people; nothing is decided from them.
+//! Human-readable status of tasks, services and nodes, and the answers of `ctl why`. For display only.
 //!
 //! Pure, like the rest of the engine; `api` turns it into answers.
 
@@ -27,7 +27,7 @@ mod why;
 pub use unplaced::{FilterCount, NoNode};
 pub use why::why;
 
-/// A word and why it is not the best one.
+/// A one-word status and the reason for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judgement<S> {
     pub state: S,
@@ -35,7 +35,7 @@ pub struct Judgement<S> {
     pub reason: String,
 }
 
-/// The three lines of `ctl why`, and more.
+/// The answer of `ctl why`: current status, cause, next step, and details.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Explanation {
     pub now: String,
@@ -46,19 +46,19 @@ pub struct Explanation {
     pub detail: Vec<String>,
 }
 
-/// What follows where nothing has to.
-const AS_ASKED: &str = "nothing; it is as asked";
+/// The `next` line when everything is in its desired state.
+const AS_ASKED: &str = "nothing; it is in the desired state";
 
 fn word<S>(state: S, reason: impl Into<String>) -> Judgement<S> {
     Judgement { state, reason: reason.into() }
 }
 
-/// What ends the waiting for a lost node that is gone for good.
+/// The hint for giving up on a lost node.
 fn if_gone(host: &str) -> String {
     format!("if it does not come back: `ctl node remove {host}`")
 }
 
-/// One task in a word.
+/// A task's status and reason.
 pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
     let status = &task.status;
     if let Some(node) = state.node(task.node).filter(|n| !n.is_up()) {
@@ -74,9 +74,7 @@ pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
     match status.phase {
         Phase::Pending => word(TaskState::Pending, pending_reason(state, task)),
         Phase::Preparing => word(TaskState::Preparing, preparing_reason(status)),
-        Phase::Prepared => {
-            word(TaskState::Prepared, "its image is there; it starts once the task before it has stopped")
-        }
+        Phase::Prepared => word(TaskState::Prepared, "its image is pulled; it starts once the old task has stopped"),
         Phase::Starting => word(TaskState::Starting, "its process is being started"),
         Phase::Running => running(status),
         Phase::Exited if task.is_complete() => word(TaskState::Complete, ""),
@@ -84,13 +82,13 @@ pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
             word(TaskState::BackingOff, failure_words(status))
         }
         Phase::Exited | Phase::Failed => word(TaskState::Failed, failure_words(status)),
-        Phase::Stopped => word(TaskState::Stopping, "stopped; waiting to be forgotten"),
+        Phase::Stopped => word(TaskState::Stopping, "stopped; waiting to be removed"),
     }
 }
 
 fn pending_reason(state: &State, task: &Task) -> String {
     match state.node(task.node).map(|n| n.conditions.engine_problem.as_str()) {
-        Some("") | None => "its node has not begun".to_owned(),
+        Some("") | None => "its node has not started it yet".to_owned(),
         Some(problem) => format!("its node's Docker Engine cannot be used: {problem}"),
     }
 }
@@ -109,7 +107,7 @@ fn running(status: &TaskStatus) -> Judgement<TaskState> {
     }
 }
 
-/// What went wrong, in words: an exit or a failure before the start.
+/// Describes a task's exit, or its failure to start.
 pub fn failure_words(status: &TaskStatus) -> String {
     match status.phase {
         Phase::Exited => exit_words(status),
@@ -117,19 +115,18 @@ pub fn failure_words(status: &TaskStatus) -> String {
     }
 }
 
-/// Counts of a service's tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// Answered by discovery, of any spec.
+    /// Ready tasks of any spec.
     pub ready: u32,
-    /// Of the present spec, whatever their state.
+    /// Tasks with the current spec, in any state.
     pub current: u32,
-    /// Of the present spec and ready or complete.
+    /// Tasks with the current spec that are ready or complete.
     pub current_satisfied: u32,
     pub complete: u32,
 }
 
-/// Counts of a service's wanted tasks on nodes that are heard.
+/// Counts a service's tasks, excluding those that are stopping or on lost nodes.
 pub fn counts(state: &State, service: &Service) -> Counts {
     let mut counts = Counts::default();
     let set = SlotSet::of(state, service);
@@ -147,7 +144,7 @@ pub fn counts(state: &State, service: &Service) -> Counts {
     counts
 }
 
-/// One service in a word.
+/// A service's status and reason.
 pub fn service(state: &State, service: &Service) -> Judgement<ServiceState> {
     if service.removing {
         return word(ServiceState::Deleting, removing_reason(state, service));
@@ -209,7 +206,7 @@ fn removing_reason(state: &State, service: &Service) -> String {
     }
 }
 
-/// The worst of its slots: does it fail, and why.
+/// Describes the service's worst slot, and returns whether that slot is failing.
 fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, String)> {
     let mut unplaceable = Unplaceable::of(state, service, set);
     let mut worst: Option<(bool, String)> = None;
@@ -222,7 +219,7 @@ fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, Strin
             Some(t) if t.is_satisfied() && state.node(t.node).is_some_and(|n| n.is_up()) => continue,
             Some(t) => {
                 let judged = task(state, t);
-                // One that was never ready is still starting, whatever its check says.
+                // A task that was never ready counts as starting, even if its health check fails.
                 let is_sick =
                     judged.state == TaskState::Unhealthy && (t.was_ready || t.status.cause() == Cause::PostStart);
                 (
@@ -243,16 +240,16 @@ fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, Strin
     worst
 }
 
-/// Why a slot has no task of the present spec, although a node would take one.
+/// Why a schedulable slot has no task with the current spec.
 fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
     if blocking_gates(service).next().is_some() {
         return gate_words(state, service);
     }
     let others: Vec<_> = state.tasks_of(&service.key).filter(|t| t.slot == slot).collect();
     if others.iter().any(|t| t.is_wanted()) {
-        "it serves as before until its turn comes".to_owned()
+        "the old task serves until this slot is updated".to_owned()
     } else if others.is_empty() {
-        "it was asked for a moment ago".to_owned()
+        "it was just requested".to_owned()
     } else {
         "its predecessor is stopping".to_owned()
     }
@@ -273,7 +270,7 @@ pub fn unplaced(state: &State, service: &Service) -> u32 {
     u32::try_from(cannot).unwrap_or(u32::MAX)
 }
 
-/// Why empty slots of a service find no node: of a replicated one all for the same reason, asked for once.
+/// Finds why a service's empty slots are unschedulable. The answer for slots not tied to a node is cached.
 struct Unplaceable<'a> {
     state: &'a State,
     service: &'a Service,
@@ -289,10 +286,10 @@ impl<'a> Unplaceable<'a> {
         Unplaceable { state, service, set, ledger: FreeCapacity::of(state), anywhere: None }
     }
 
-    /// Why this empty slot finds no node now; `None` when one would take it, or it waits for something else.
+    /// Why this empty slot is unschedulable; `None` if a node fits, or if it waits for something else.
     fn why(&mut self, slot: Slot) -> Option<String> {
         let Unplaceable { state, service, set, ledger, anywhere } = self;
-        // A node whose engine has not answered yet says of nothing that it can do it.
+        // A node reports no features until its Docker has answered, so it is too early to tell.
         let is_silent =
             |n: &Node| n.is_up() && n.info.engine_version.is_empty() && n.conditions.engine_problem.is_empty();
         if blocking_gates(service).next().is_some() || state.nodes().any(|n| is_silent(n)) {
@@ -327,7 +324,7 @@ fn port_problem_of(node: &Node) -> Option<&ForwardStatus> {
     node.conditions.forwards.iter().find(|f| !f.problem.is_empty())
 }
 
-/// A published port of the service that no node could bind, if there is one.
+/// A published port of the service that some node could not bind, if any.
 pub fn port_problem<'a>(state: &'a State, key: &ServiceKey) -> Option<&'a ForwardStatus> {
     let up = state.nodes().filter(|n| n.is_up());
     up.flat_map(|n| n.conditions.forwards.iter()).find(|f| f.service == *key && !f.problem.is_empty())

@@ -1,9 +1,9 @@
-//! What is true, and what to do about it: pure functions over State.
+//! The control plane's logic as pure functions over State: the state machine, the reconciler and the scheduler.
 //!
-//! Laws: no clock (`now` is an argument), no randomness, no I/O, no logging, no hash order. State has one writer, `apply`.
-//! `reconcile` sees the whole State, never an event, and a plan leaves no choices. Applying an entry starts nothing.
-//! Imports only std (no time, fs, net sockets, env, thread), serde, thiserror, imbl and proto's vocabulary; a test holds it to that.
-//! Called by `raft` (apply), `leader` (reconcile, next_deadline), `dispatcher` and `api` (projections).
+//! Deterministic: no clock (`now` is an argument), randomness, I/O, logging or hash order. Only `apply` writes State,
+//! and it has no side effects. `reconcile` is level-triggered, and its plan fully specifies each change. A test limits
+//! imports to the pure parts of std, serde, thiserror, imbl and proto's domain types. Called by `raft` (apply),
+//! `leader` (reconcile, next_deadline), `dispatcher` and `api` (derived views).
 
 pub mod admission;
 pub mod affected_nodes;

@@ -103,7 +103,7 @@ pub enum Rejection {
     Forgotten,
     /// The timestamp in the request id is too far in the future.
     #[error(
-        "the clock of who asks is {} ahead of the cluster's: correct the clock on the client or on the servers",
+        "the client's clock is {} ahead of the cluster's: correct the clock on the client or on the servers",
         span(*seconds * 1_000)
     )]
     FromFuture { seconds: u64 },

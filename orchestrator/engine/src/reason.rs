@@ -133,7 +133,7 @@ impl Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::SlotEmpty => write!(f, "the slot has no task"),
+            Reason::SlotEmpty => write!(f, "a replica is missing"),
             Reason::SpecChanged => {
                 write!(f, "its spec changed; the old one serves until the new one is ready")
             }

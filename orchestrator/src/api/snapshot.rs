@@ -1,4 +1,4 @@
-//! State for operators: objects with a state in a word and why.
+//! Builds the API view of State: every object with a one-word status and a reason.
 
 use proto::assignment::Desired;
 use proto::id::{NodeId, ProjectName};
@@ -15,7 +15,7 @@ use crate::engine::model::{Node, Project, Service, Task, Volume};
 use crate::engine::placement::FreeCapacity;
 use crate::engine::reconcile::SlotSet;
 
-/// Everything, or one project's part. `wall`: now, which ages are counted from however long ago the last change was.
+/// The whole cluster, or one project. `wall` is the current time, from which clients compute ages.
 pub(super) fn snapshot(
     state: &State,
     views: &Views,

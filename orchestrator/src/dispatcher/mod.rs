@@ -163,7 +163,7 @@ impl Inner {
         let noted = self.raft.propose_by(call.asker(), None, Command::NoteAccess { note }).await;
         let why = |e: &dyn std::fmt::Display| {
             Status::unavailable(format!(
-                "a secret is not given before it is on record that it is, and that failed: {e}"
+                "a secret is sent only after the access is written to the audit log, and that failed: {e}"
             ))
         };
         match noted {

@@ -8,7 +8,7 @@ use getrandom::u64 as random;
 use proto::id::ServerId;
 use proto::identity::Subject;
 use proto::join_token::JoinToken;
-use proto::peer::{EnrolError, KeptError, KeyError, PrivateKey, StoredIdentity, enrol_server};
+use proto::peer::{EnrolError, IdentityFileError, KeyError, PrivateKey, StoredIdentity, enrol_server};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub enum JoinError {
         "the identity in {path} cannot be used: {source}; restore it from a backup, or remove the server from the cluster, \
          empty the directory and join it again"
     )]
-    StoredIdentity { path: PathBuf, source: KeptError },
+    StoredIdentity { path: PathBuf, source: IdentityFileError },
     #[error(transparent)]
     Key(#[from] KeyError),
     #[error("cannot join: {0}")]
@@ -94,9 +94,9 @@ pub(super) async fn join(data_dir: &Path, seal_key: &Path, join: &Join) -> Resul
     joined(&kept).map_err(|source| JoinError::StoredIdentity { path: data_dir.join(IDENTITY), source })
 }
 
-fn joined(kept: &StoredIdentity) -> Result<Joined, KeptError> {
+fn joined(kept: &StoredIdentity) -> Result<Joined, IdentityFileError> {
     let Subject::Server(id) = kept.subject()? else {
-        return Err(KeptError::Damaged("it is not a server identity".to_owned()));
+        return Err(IdentityFileError::Damaged("it is not a server identity".to_owned()));
     };
     let mine = kept.credentials()?;
     let identity = PeerIdentity {

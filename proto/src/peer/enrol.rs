@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
 use super::dial::{Remote, Trust, explain_status};
-use super::identity_file::{Issued, KeptError, StoredIdentity};
+use super::identity_file::{IdentityFileError, Issued, StoredIdentity};
 use super::key::{PrivateKey, enrolment_proof};
 use crate::id::ClusterId;
 use crate::join_token::JoinToken;
@@ -115,7 +115,7 @@ async fn enrolled(
 
 /// Requests a new certificate for a stored identity.
 pub async fn renew(kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<StoredIdentity, EnrolError> {
-    let wrong = |e: KeptError| EnrolError::Answer(e.to_string());
+    let wrong = |e: IdentityFileError| EnrolError::Answer(e.to_string());
     let began = now_ms();
     let call = |mut client: Client| async move { client.renew(v1::RenewRequest {}).await };
     let answer = asked_of_each(remote, call).await?;

@@ -62,16 +62,16 @@ pub struct Issued {
 
 /// Why an identity file cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub enum KeptError {
+pub enum IdentityFileError {
     #[error("it has format version {0}, but this program reads only up to {VERSION}; upgrade the program")]
     Newer(u32),
     #[error("it does not hold an identity: {0}")]
     Damaged(String),
 }
 
-impl From<KeyError> for KeptError {
-    fn from(error: KeyError) -> KeptError {
-        KeptError::Damaged(error.to_string())
+impl From<KeyError> for IdentityFileError {
+    fn from(error: KeyError) -> IdentityFileError {
+        IdentityFileError::Damaged(error.to_string())
     }
 }
 
@@ -106,15 +106,15 @@ impl StoredIdentity {
     }
 
     /// Parses the file's JSON.
-    pub fn read(bytes: &[u8]) -> Result<StoredIdentity, KeptError> {
+    pub fn read(bytes: &[u8]) -> Result<StoredIdentity, IdentityFileError> {
         #[derive(Deserialize)]
         struct Versioned {
             version: u32,
         }
-        let damaged = |e: serde_json::Error| KeptError::Damaged(e.to_string());
+        let damaged = |e: serde_json::Error| IdentityFileError::Damaged(e.to_string());
         let Versioned { version } = serde_json::from_slice(bytes).map_err(damaged)?;
         if version > VERSION {
-            return Err(KeptError::Newer(version));
+            return Err(IdentityFileError::Newer(version));
         }
         serde_json::from_slice(bytes).map_err(damaged)
     }
@@ -126,16 +126,16 @@ impl StoredIdentity {
         bytes
     }
 
-    pub fn key(&self) -> Result<PrivateKey, KeptError> {
+    pub fn key(&self) -> Result<PrivateKey, IdentityFileError> {
         Ok(PrivateKey::from_pkcs8(&decoded(&self.key)?)?)
     }
 
-    pub fn subject(&self) -> Result<Subject, KeptError> {
-        self.subject.parse().map_err(|e: crate::identity::NotAName| KeptError::Damaged(e.to_string()))
+    pub fn subject(&self) -> Result<Subject, IdentityFileError> {
+        self.subject.parse().map_err(|e: crate::identity::NotAName| IdentityFileError::Damaged(e.to_string()))
     }
 
-    pub fn cluster(&self) -> Result<ClusterId, KeptError> {
-        self.cluster.parse().map_err(|e: crate::id::IdError| KeptError::Damaged(e.to_string()))
+    pub fn cluster(&self) -> Result<ClusterId, IdentityFileError> {
+        self.cluster.parse().map_err(|e: crate::id::IdError| IdentityFileError::Damaged(e.to_string()))
     }
 
     /// Whether both have the same cluster, subject and key; the certificates may differ.
@@ -149,17 +149,17 @@ impl StoredIdentity {
     }
 
     /// The cluster's CA certificate in DER.
-    pub fn authority(&self) -> Result<Vec<u8>, KeptError> {
+    pub fn authority(&self) -> Result<Vec<u8>, IdentityFileError> {
         decoded(&self.authority)
     }
 
     /// The key and certificate for TLS client authentication.
-    pub fn credentials(&self) -> Result<Credentials, KeptError> {
+    pub fn credentials(&self) -> Result<Credentials, IdentityFileError> {
         Ok(Credentials { key: self.key()?, certificate: decoded(&self.certificate)? })
     }
 
     /// A client for the cluster's servers that authenticates with this identity.
-    pub fn remote(&self) -> Result<Arc<Remote>, KeptError> {
+    pub fn remote(&self) -> Result<Arc<Remote>, IdentityFileError> {
         let trust = Trust::Authority(self.authority()?);
         let remote = Remote::new(self.servers.clone(), self.cluster()?, trust, Some(self.credentials()?));
         remote.learn(self.learned.clone());
@@ -182,8 +182,8 @@ impl StoredIdentity {
     }
 }
 
-fn decoded(text: &str) -> Result<Vec<u8>, KeptError> {
-    STANDARD.decode(text).map_err(|e| KeptError::Damaged(e.to_string()))
+fn decoded(text: &str) -> Result<Vec<u8>, IdentityFileError> {
+    STANDARD.decode(text).map_err(|e| IdentityFileError::Damaged(e.to_string()))
 }
 
 #[cfg(test)]
@@ -210,7 +210,7 @@ mod tests {
         assert_eq!((read.half_unix_ms(), read.is_over(299), read.is_over(300)), (200, false, true));
         assert_eq!(format!("{read:?}"), "Kept(agent/0000000000000003 of 0000000000000007)");
         let newer = String::from_utf8(kept.write()).expect("text").replace("\"version\": 1", "\"version\": 2");
-        assert!(matches!(StoredIdentity::read(newer.as_bytes()), Err(KeptError::Newer(2))));
-        assert!(matches!(StoredIdentity::read(&kept.write()[..40]), Err(KeptError::Damaged(_))));
+        assert!(matches!(StoredIdentity::read(newer.as_bytes()), Err(IdentityFileError::Newer(2))));
+        assert!(matches!(StoredIdentity::read(&kept.write()[..40]), Err(IdentityFileError::Damaged(_))));
     }
 }

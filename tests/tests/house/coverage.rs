@@ -189,9 +189,9 @@ fn every_command_of_contributing_names_what_is_there() {
 fn an_untold_reason_is_noticed() {
     let text = "/// A.\npub enum Reason {\n  /// B.\n  One,\n  #[serde(rename = \"x\")]\n  Two { by: TaskId, of: Vec<Id> },\n  Three(Node),\n}\nenum Other { Four }";
     assert_eq!(variants(text, "Reason"), ["One", "Two", "Three"]);
-    let reasons = [("One", "the slot has no task".to_owned()), ("Two", "scaled down to 7829367".to_owned())];
+    let reasons = [("One", "a replica is missing".to_owned()), ("Two", "scaled down to 7829367".to_owned())];
     assert_eq!(BLANK, 7_829_367);
-    let lines = ["stop t1: scaled down to 3", "create a on n: the slot has no task"];
+    let lines = ["stop t1: scaled down to 3", "create a on n: a replica is missing"];
     assert_eq!(untold(&reasons, &lines, &[]), [""; 0]);
     assert_eq!(untold(&reasons, &lines[..1], &[]).len(), 1);
     assert_eq!(untold(&reasons, &lines[..1], &[("One", "because")]), [""; 0]);

@@ -1,6 +1,6 @@
-//! The answer of `ctl why` for a node: how it is and since when, what runs on it, what it cannot take and why.
+//! The answer of `ctl why` for a node: its status, its tasks, and which services cannot be scheduled on it.
 //!
-//! Pure. What it cannot take is asked of the filters that place, as `unplaced` does. Called by `api`.
+//! Pure. Uses the scheduler's own filters, as `unplaced` does. Called by `api`.
 
 use proto::id::{NodeId, ProjectName};
 use proto::revision::Wall;
@@ -14,10 +14,10 @@ use crate::placement::filter::{self, Bytes, Cpus};
 use crate::state::State;
 use crate::words::ago;
 
-/// Lines about single tasks or services, of each kind.
+/// Maximum detail lines per section.
 const LINES_MAX: usize = 20;
 
-/// One node in a word.
+/// A node's status and reason.
 pub fn judge(node: &Node) -> Judgement<NodeState> {
     match node.reachability {
         Reachability::Down { .. } => word(NodeState::Down, "silent for longer than its lease"),
@@ -41,12 +41,13 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
             format!("its agent was silent for longer than its lease, {}", ago(since_wall, wall)),
             format!("{}; {}", next_of_lost(state, host, &tasks), super::if_gone(host)),
         ),
-        (Reachability::Up, "") => {
-            (format!("its agent is heard and its Docker Engine answers; {}", load(state, node)), AS_ASKED.to_owned())
-        }
+        (Reachability::Up, "") => (
+            format!("its agent is connected and its Docker Engine answers; {}", load(state, node)),
+            AS_ASKED.to_owned(),
+        ),
         (Reachability::Up, problem) => (
             format!("its Docker Engine cannot be used: {problem}"),
-            format!("its agent goes on asking; nothing is started or stopped on {host} until it answers"),
+            format!("its agent keeps retrying; nothing is started or stopped on {host} until it answers"),
         ),
     };
     let mut detail = running(state, &tasks);
@@ -61,7 +62,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     Some(Explanation { now, cause, next, detail })
 }
 
-/// Since it was last not as it is.
+/// Says when the node joined or last came back; empty if it is down.
 fn since(state: &State, node: &Node, wall: Wall) -> String {
     if !node.is_up() {
         return String::new();
@@ -74,7 +75,7 @@ fn since(state: &State, node: &Node, wall: Wall) -> String {
     }
 }
 
-/// How many tasks it has.
+/// The node's task count as a phrase.
 fn held(tasks: &[&Task]) -> String {
     match tasks.len() {
         0 => "nothing runs on it".to_owned(),
@@ -96,19 +97,19 @@ fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
     let is_bound = |t: &Task| state.service(&t.service).is_some_and(|s| state.is_bound(s, t));
     let waits = tasks.iter().filter(|t| t.is_wanted() && (is_bound(t) || is_global(t))).count();
     let because = match tasks.iter().any(|t| t.is_wanted() && is_global(t)) {
-        true => "their volumes are there, or they are of services that are on each node",
+        true => "their volumes are there, or they belong to global services",
         false => "their volumes are there",
     };
     let moves = tasks.iter().filter(|t| t.is_wanted()).count() - waits;
     match (moves, waits) {
-        (0, 0) => format!("nothing waits for it; {host} is used again once its agent is heard"),
+        (0, 0) => format!("nothing waits for it; {host} is used again once its agent reconnects"),
         (_, 0) => "its tasks are replaced on other nodes as soon as one can hold them".to_owned(),
-        (0, _) => format!("its tasks wait until {host} is heard again, because {because}"),
-        _ => format!("its tasks are replaced on other nodes, but for {waits}, because {because}"),
+        (0, _) => format!("its tasks wait until {host} is back, because {because}"),
+        _ => format!("its tasks are replaced on other nodes, except for {waits}, because {because}"),
     }
 }
 
-/// What is not well with a reason each, then what is, by project.
+/// One line per task with a problem, then a summary of the other tasks by project.
 fn running(state: &State, tasks: &[&Task]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut well: BTreeMap<(&ProjectName, &str), Vec<String>> = BTreeMap::new();
@@ -160,12 +161,12 @@ fn conditions(node: &Node) -> Vec<String> {
     }
     for stranger in &node.conditions.strangers {
         let runs = if stranger.running { "runs" } else { "is here" };
-        lines.push(format!("container {} of {} {runs} and nobody asked for it", stranger.name, stranger.service));
+        lines.push(format!("container {} of {} {runs} but belongs to no task", stranger.name, stranger.service));
     }
     capped(lines, "see `ctl describe node`")
 }
 
-/// Services with a slot that no node can hold, and what this one says about them.
+/// For each service with an unschedulable slot, why this node rejects it.
 fn cannot_hold(state: &State, node: &Node) -> Vec<String> {
     let ledger = FreeCapacity::of(state);
     let refusal = |service: &Service| {

@@ -29,7 +29,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     Some(match silent_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),
-            next: format!("its agent goes on asking; nothing is started or stopped on {host} until it answers"),
+            next: format!("its agent keeps retrying; nothing is started or stopped on {host} until it answers"),
             ..explained
         },
         None => explained,
@@ -317,7 +317,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
     };
     no_room.unwrap_or_else(|| Explanation {
         now: format!("{name} has no task yet"),
-        cause: "it was asked for a moment ago".to_owned(),
+        cause: "it was just requested".to_owned(),
         next: "it is placed now".to_owned(),
         detail: Vec::new(),
     })

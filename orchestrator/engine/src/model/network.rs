@@ -19,7 +19,7 @@ pub struct Ranges {
     pub node_prefix: u8,
 }
 
-/// What a cluster gets where no net is taken.
+/// The ranges used when they conflict with no host network.
 impl Default for Ranges {
     fn default() -> Ranges {
         Ranges {

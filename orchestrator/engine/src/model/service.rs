@@ -19,24 +19,23 @@ use super::{Rollout, Task, is_default};
 #[serde(deny_unknown_fields)]
 pub struct Service {
     pub key: ServiceKey,
-    /// Identity for its whole life.
     pub uid: Uid,
     pub spec: Arc<ServiceSpec>,
     /// Its named volumes, by the manifest's names.
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// Counts the changes that needed new containers, from 1.
     pub generation: u64,
-    /// Hash of what a container is made from: a task with another one is outdated.
+    /// Hash of the settings that need a new container. A task with a different hash is outdated.
     pub spec_hash: String,
     /// Dependencies whose condition was met once in this generation.
     pub gates: BTreeMap<ServiceName, Revision>,
-    /// How far its last change has come; `None`: it is as first applied.
+    /// The latest rollout; `None` if the service has not changed since it was created.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
-    /// It is to go, and waits for its tasks.
+    /// The service is being removed and waits for its tasks to stop.
     pub removing: bool,
     pub created_at: Wall,
-    /// Last revision that changed what is wanted.
+    /// The revision of the last change to the desired state.
     pub modified: Revision,
     /// The service address: given with the first spec that has `connectivity`, and kept from then on.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -54,10 +53,10 @@ impl Service {
         self.spec.ports.iter().filter(|p| p.mode == PortMode::Host).cloned().collect()
     }
 
-    /// Why the old task of a slot stops before the new one starts, as far as the manifest tells; `State::stop_first` knows
-    /// what its images need, too. `None`: it serves until the new one is done.
+    /// Why the spec requires stop-first updates; `None` means start-first. `State::stop_first` also considers volumes
+    /// declared by the image.
     ///
-    /// Two containers of one slot would get in each other's way over a host port or a volume that they write.
+    /// The old and new container would conflict over a host port or a writable volume.
     pub fn stop_first(&self) -> Option<StopFirst> {
         match (self.spec.collision(), self.policy().order) {
             (Some(Collision::Volume(volume)), _) => Some(StopFirst::Volume { volume }),
@@ -68,7 +67,7 @@ impl Service {
         }
     }
 
-    /// The same for tasks that are there: the next one gets their volumes without a name.
+    /// Like `stop_first`, but also considers the anonymous volumes that replacements of `tasks` would inherit.
     pub fn stop_first_of<'a>(&self, tasks: impl IntoIterator<Item = &'a Task>) -> Option<StopFirst> {
         self.stop_first().or_else(|| {
             let mut paths = tasks.into_iter().flat_map(|t| t.status.volumes.keys());
@@ -77,7 +76,7 @@ impl Service {
         })
     }
 
-    /// What governs its present rollout: `rollback` while a change is taken back, else `update`.
+    /// The settings for the current rollout: `rollback` during a rollback, otherwise `update`.
     pub fn policy(&self) -> &UpdateSpec {
         match self.rollout.as_ref().is_some_and(|r| r.back.is_some()) {
             true => &self.spec.rollback,
@@ -85,7 +84,7 @@ impl Service {
         }
     }
 
-    /// Its process ended, and the restart policy leaves it at that, although it is not complete.
+    /// Whether the task exited without completing and the restart policy will not restart it.
     pub fn gave_up(&self, task: &Task) -> bool {
         let status = &task.status;
         let starts_again = self.spec.restart.starts_again(status.failures_in_a_row);
@@ -108,20 +107,20 @@ impl Service {
 pub enum StopFirst {
     /// The manifest says `order: stop-first`.
     Asked,
-    /// Docker binds a port of the host for it.
+    /// Both tasks would bind the same host port.
     HostPort { port: u16 },
-    /// It writes to a named volume.
+    /// Both tasks would write to the same named volume.
     Volume {
-        /// The manifest's name for it.
+        /// The volume's name in the manifest.
         volume: String,
     },
-    /// It may write to a path of its host.
+    /// Both tasks might write to the same host path.
     // Since version 10.
     HostPath { path: String },
-    /// It writes to a volume without a name.
+    /// Both tasks would write to the same anonymous volume.
     // Since version 10.
     SlotVolume {
-        /// Path inside.
+        /// The mount path in the container.
         path: String,
     },
 }
@@ -138,12 +137,12 @@ impl fmt::Display for StopFirst {
     }
 }
 
-/// Hash of what a task of this spec is made from and judged by: if it changes, slots are updated one by one.
+/// Hash of the container, volumes, host ports and health check. A change triggers a rolling update.
 pub fn replacement_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> String {
     proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health))
 }
 
-/// The same since version 10 of State: a task also holds what it was made with.
+/// Like `replacement_hash`, but also covers reservations. Used since State version 10.
 pub fn whole_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> String {
     proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health, &spec.reservations))
 }

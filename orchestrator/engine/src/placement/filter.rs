@@ -1,4 +1,4 @@
-//! Which nodes can hold a task: each filter says why it says no.
+//! The scheduler's filters: whether a node can run a task, and if not, why.
 
 use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto::needs::{self, Ability, Lack};
@@ -19,7 +19,7 @@ pub enum Refusal {
     Down,
     /// Its Docker Engine cannot be used.
     Engine(String),
-    /// A constraint does not hold.
+    /// The node does not satisfy a placement constraint.
     Constraint {
         constraint: Constraint,
         /// The node's value; empty when it has none.
@@ -27,72 +27,65 @@ pub enum Refusal {
     },
     /// The image is for another platform.
     Platform {
-        /// As written.
+        /// The `platform` in the manifest.
         wanted: String,
-        /// The node's, in the same form.
+        /// The node's `OS/ARCH`.
         node: String,
     },
-    /// It has as many tasks of the service as one node may have.
+    /// The node has reached `max_replicas_per_node`.
     MaxPerNode(u32),
-    /// Not enough processor is free.
+    /// Not enough unreserved CPU. All values are in millicores.
     Cpu {
-        /// Asked for, in thousandths.
         wanted: u64,
-        /// Free, in thousandths.
         free: u64,
-        /// The node's, in thousandths.
         total: u64,
     },
-    /// Not enough memory is free.
+    /// Not enough unreserved memory. All values are in bytes.
     Memory {
-        /// Asked for, in bytes.
         wanted: u64,
-        /// Free, in bytes.
         free: u64,
-        /// The node's, in bytes.
         total: u64,
     },
     /// A host port is taken.
     HostPort(u16),
-    /// Its data are elsewhere.
+    /// A named volume that the task needs is on another node.
     VolumeElsewhere(String),
     /// A volume it needs is being removed.
     VolumeGoing(String),
-    /// No address is free.
     Addresses,
-    /// It does not allow what the container asks for, or cannot do it.
+    /// The node lacks a permission or feature that the container needs.
     Lacks(Lack),
-    /// It is to be elsewhere than before.
+    /// The task is being moved away from this node.
     Avoided,
     /// The service whose network namespace the task shares has no task on this node.
     NetworkOwnerElsewhere(ServiceName),
 }
 
-/// What a task of a service asks of a node, worked out once for all nodes.
+/// A task's scheduling requirements, computed once and checked against every node.
 #[derive(Debug, Clone)]
 pub struct TaskRequirements {
     key: ServiceKey,
     spec: Arc<ServiceSpec>,
     host_ports: Vec<PortSpec>,
-    /// Named volumes that a node makes, by the manifest's names.
+    /// The manifest names of the mounted volumes, excluding external ones.
     volumes: Vec<String>,
-    /// All its named volumes: what one is made of may be for the node to allow.
+    /// The specs of all named volumes; their driver options may need a node's permission.
     specs: needs::Volumes,
-    /// It has one task on each node, and each of its volumes is one on each node.
+    /// A global service has one task, and a separate copy of each volume, per node.
     is_global: bool,
-    /// Tasks of the present spec by node; empty unless their number is limited.
+    /// Up-to-date tasks per node; empty unless `max_replicas_per_node` is set.
     present: BTreeMap<NodeId, u32>,
 }
 
 // === impl TaskRequirements ===
 
 impl TaskRequirements {
-    /// Of a service, to be asked of any node as State is now.
+    /// The service's requirements, valid for checking any node.
     pub fn of(state: &State, service: &Service) -> TaskRequirements {
         TaskRequirements::with(service, || count(service, state.tasks_of(&service.key)))
     }
 
-    /// Of a service, to be asked of this node only.
+    /// Cheaper than `of`, but valid only for checking `node`.
     pub fn on(state: &State, service: &Service, node: NodeId) -> TaskRequirements {
         TaskRequirements::with(service, || count(service, state.tasks_on(node).filter(|t| t.service == service.key)))
     }
@@ -121,7 +114,7 @@ impl TaskRequirements {
         }
     }
 
-    /// Is it of this service, as it is now?
+    /// Whether these requirements were built from the service's current spec.
     pub fn is_of(&self, service: &Service) -> bool {
         Arc::ptr_eq(&self.spec, &service.spec) && self.key == service.key
     }
@@ -131,7 +124,7 @@ impl TaskRequirements {
     }
 }
 
-/// Tasks of the present spec by node. Those of an earlier one go, and their successors may start beside them.
+/// Counts up-to-date tasks per node. Outdated ones are excluded so that their replacements can start next to them.
 fn count<'a>(service: &Service, tasks: impl Iterator<Item = &'a Arc<Task>>) -> BTreeMap<NodeId, u32> {
     let mut present = BTreeMap::new();
     for task in tasks.filter(|t| t.spec_hash == service.spec_hash) {
@@ -140,7 +133,7 @@ fn count<'a>(service: &Service, tasks: impl Iterator<Item = &'a Arc<Task>>) -> B
     present
 }
 
-/// Can the node hold a task of the service? What is said once a node said no, it says again while a plan only adds tasks.
+/// Runs all filters on one node. Monotonic: adding tasks to a plan never turns a rejection into a pass.
 pub fn judge(state: &State, ledger: &FreeCapacity, wanted: &TaskRequirements, node: &Node) -> Result<(), Refusal> {
     let id = node.info.id;
     usable(node)?;
@@ -173,7 +166,7 @@ pub fn judge(state: &State, ledger: &FreeCapacity, wanted: &TaskRequirements, no
     Ok(())
 }
 
-/// Is it heard, and its engine with it?
+/// Checks that the node is up and its Docker works.
 pub fn usable(node: &Node) -> Result<(), Refusal> {
     if !node.is_up() {
         return Err(Refusal::Down);
@@ -184,7 +177,7 @@ pub fn usable(node: &Node) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Is it one of the nodes where the service's tasks may be, whatever is free on it?
+/// Checks platform and placement constraints, ignoring free capacity.
 pub fn may_hold(spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
     if let Some(wanted) = spec.container.platform.as_deref().filter(|p| !constraint::is_for(p, node)) {
         let node = format!("{}/{}", node.info.os, node.info.arch);
@@ -229,8 +222,7 @@ fn capacity(ledger: &FreeCapacity, spec: &ServiceSpec, node: &Node) -> Result<()
     Ok(())
 }
 
-/// A named local volume exists on one node only: its tasks go where it is, never to an empty twin. A global service has
-/// one on each node.
+/// Keeps a task on the node that has its named volume; elsewhere it would get an empty one. Global services are exempt.
 fn volume(
     state: &State,
     ledger: &FreeCapacity,
@@ -260,7 +252,7 @@ fn volume(
 // === impl Refusal ===
 
 impl Refusal {
-    /// A stable word for counts; each constraint is counted by itself.
+    /// A stable name for grouping rejections; each constraint is its own group.
     pub fn kind(&self) -> Cow<'static, str> {
         Cow::Borrowed(match self {
             Refusal::Down => "down",
@@ -288,12 +280,12 @@ impl fmt::Display for Refusal {
             Refusal::Down => write!(f, "it is lost"),
             Refusal::Engine(problem) => write!(f, "its Docker Engine cannot be used: {problem}"),
             Refusal::Constraint { constraint, value } if value.is_empty() => {
-                write!(f, "`{}` is asked for, it has no such label", Written(constraint))
+                write!(f, "`{}` is required, the node has no such label", Written(constraint))
             }
             Refusal::Constraint { constraint, value } => {
-                write!(f, "`{}` is asked for, it has `{value}`", Written(constraint))
+                write!(f, "`{}` is required, the node has `{value}`", Written(constraint))
             }
-            Refusal::Platform { wanted, node } => write!(f, "`platform: {wanted}` is asked for, it is {node}"),
+            Refusal::Platform { wanted, node } => write!(f, "`platform: {wanted}` is required, the node is {node}"),
             Refusal::MaxPerNode(most) => write!(f, "it has as many tasks of the service as one node may have ({most})"),
             Refusal::Cpu { wanted, free, total } => write!(
                 f,
@@ -317,12 +309,12 @@ impl fmt::Display for Refusal {
                 write!(f, "`{owner}`, whose network the service uses, does not run there")
             }
             Refusal::Lacks(lack) => lack.fmt(f),
-            Refusal::Avoided => write!(f, "it is to be elsewhere than before"),
+            Refusal::Avoided => write!(f, "the task is being moved away from this node"),
         }
     }
 }
 
-/// As it stands in a manifest.
+/// Displays a constraint in manifest syntax.
 struct Written<'a>(&'a Constraint);
 
 impl fmt::Display for Written<'_> {
@@ -332,7 +324,7 @@ impl fmt::Display for Written<'_> {
     }
 }
 
-/// Thousandths of a processor, as people read them.
+/// Displays millicores as CPUs, such as `1.5`.
 #[derive(Debug)]
 pub struct Cpus(pub u64);
 
@@ -346,7 +338,7 @@ impl fmt::Display for Cpus {
     }
 }
 
-/// Bytes, as people read them.
+/// Displays a size with a binary unit, such as `2.0 GiB`.
 #[derive(Debug)]
 pub struct Bytes(pub u64);
 

@@ -1,4 +1,4 @@
-//! Every sentence that must always hold of State. Checked after each apply in debug builds and by the simulator.
+//! The invariants of State. Checked after each apply in debug builds and by the simulator.
 
 use proto::assignment::Desired;
 use proto::id::NodeId;
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use super::State;
 use crate::model::Usage;
 
-/// What does not hold, in words; empty when all is well.
+/// Describes each violated invariant.
 pub fn violations(state: &State) -> Vec<String> {
     let mut found = Vec::new();
     tasks_belong(state, &mut found);
@@ -102,7 +102,7 @@ fn indexes_match(state: &State, found: &mut Vec<String>) {
 
 fn host_ports_are_unique(state: &State, found: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
-    // One that is only prepared, or was when it was asked to stop, binds nothing.
+    // A task that never got past being prepared binds no ports.
     for task in state.tasks().filter(|t| t.succeeds.is_none()) {
         for port in task.host_ports.iter().filter(|p| p.published != 0) {
             if !seen.insert((task.node, port.host_ip, port.protocol, port.published)) {
@@ -149,7 +149,7 @@ fn nothing_is_from_the_future(state: &State, found: &mut Vec<String>) {
     }
 }
 
-/// As far as ids tell: nothing is sealed with a key that the servers were told to forget.
+/// Checks, by key id, that nothing is encrypted with a retired key.
 fn what_is_sealed_opens(state: &State, found: &mut Vec<String>) {
     for key in &state.sealing.retired {
         if let Some(part) = state.sealed_with(key).next() {
@@ -201,13 +201,13 @@ fn who_was_removed_stays_away(state: &State, found: &mut Vec<String>) {
 fn rollouts_are_sound(state: &State, found: &mut Vec<String>) {
     for task in state.tasks() {
         if task.is_prepared_only() != task.succeeds.is_some() && task.is_wanted() {
-            found.push(format!("{} is prepared for the place of nobody, or runs in that of somebody", task.id));
+            found.push(format!("{} must have a predecessor exactly while it is prepared", task.id));
         }
         if task.ready_since.is_some() && !task.status.is_ready() {
-            found.push(format!("{} is dated ready and is not", task.id));
+            found.push(format!("{} has `ready_since` but is not ready", task.id));
         }
         if task.drain_ms > 0 && task.desired != Desired::Stop {
-            found.push(format!("{} drains and is not to stop", task.id));
+            found.push(format!("{} has a drain time but is not stopping", task.id));
         }
     }
     for service in state.services() {

@@ -1,4 +1,4 @@
-//! What is true: tables with one writer.
+//! State: the replicated tables of all cluster objects.
 //!
 //! Fields are private to this module; `apply` is its child and the only writer. Cloning is cheap (persistent maps),
 //! so that everyone else reads a snapshot.
@@ -34,7 +34,7 @@ pub use versions::{
 };
 use versions::{FIRST_VERSION, KILLS, RESERVATIONS, SLOW_STARTS};
 
-/// Everything that is true, as of one revision.
+/// The whole cluster state at one revision.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(into = "stored::StoredState", from = "stored::StoredState")]
 pub struct State {
@@ -54,7 +54,7 @@ pub struct State {
     resting: OrdMap<IpAddr, Time>,
     clients: Clients,
     events: Vector<Arc<Event>>,
-    /// How many there have ever been; 0 in a State that was written before they were counted.
+    /// The total number of events ever recorded; 0 in a State written before they were counted.
     events_made: u64,
     next_task: u64,
     authority: Option<Arc<Authority>>,
@@ -64,7 +64,7 @@ pub struct State {
     pardoned: OrdSet<NodeId>,
     audit: Audit,
     servers: OrdMap<ServerId, Arc<Server>>,
-    /// Ids that never come back, oldest first.
+    /// The ids of removed servers, oldest first. They can never rejoin.
     removed_servers: Vector<ServerId>,
     /// Nodes that were removed and did not join again, oldest first.
     removed_nodes: Vector<NodeId>,
@@ -79,7 +79,7 @@ pub struct State {
 // === impl State ===
 
 impl State {
-    /// Before the first command.
+    /// The State before the first command.
     pub fn empty() -> State {
         State {
             version: FIRST_VERSION,
@@ -116,7 +116,7 @@ impl State {
         }
     }
 
-    /// The version whose commands are allowed.
+    /// The State version, which determines the commands that are allowed.
     pub fn version(&self) -> u32 {
         self.version
     }
@@ -172,7 +172,6 @@ impl State {
     pub fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.values()
     }
-    /// How many tasks there are.
     pub fn task_count(&self) -> usize {
         self.tasks.len()
     }
@@ -202,7 +201,7 @@ impl State {
             .take_while(move |((n, _), ())| *n == node)
             .filter_map(|((_, id), ())| self.tasks.get(id))
     }
-    /// What the tasks of each node hold; a node without tasks may be absent.
+    /// Resource usage per node; a node without tasks may be absent.
     pub(crate) fn usage(&self) -> &OrdMap<NodeId, Usage> {
         &self.usage
     }
@@ -210,7 +209,7 @@ impl State {
     pub fn task_at(&self, address: &IpAddr) -> Option<TaskId> {
         self.by_address.get(address).copied()
     }
-    /// Until when an address rests after its task has gone.
+    /// When a released IP address may be reused.
     pub fn rests_until(&self, address: &IpAddr) -> Option<Time> {
         self.resting.get(address).copied()
     }
@@ -237,14 +236,14 @@ impl State {
     pub fn volume(&self, key: &VolumeKey) -> Option<&Arc<Volume>> {
         self.volumes.get(key)
     }
-    /// All contents in order of digest.
+    /// All configs and secrets in order of digest.
     pub fn blobs(&self) -> impl Iterator<Item = &Arc<Blob>> {
         self.blobs.values()
     }
     pub fn blob(&self, digest: &BlobDigest) -> Option<&Arc<Blob>> {
         self.blobs.get(digest)
     }
-    /// What issues certificates, once it is founded.
+    /// The cluster's CA, once it has been created.
     pub fn authority(&self) -> Option<&Arc<Authority>> {
         self.authority.as_ref()
     }
@@ -255,25 +254,25 @@ impl State {
     pub fn token(&self, id: u64) -> Option<&Arc<Token>> {
         self.tokens.get(&id)
     }
-    /// Everybody who joined, by kind and name.
+    /// All enrolled identities in order of kind and name.
     pub fn identities(&self) -> impl Iterator<Item = &Arc<Identity>> {
         self.identities.values()
     }
     pub fn identity(&self, subject: &Subject) -> Option<&Arc<Identity>> {
         self.identities.get(subject)
     }
-    /// All servers in order of id; empty before the first has said what it is.
+    /// All servers in order of id; empty until the first has announced itself.
     pub fn servers(&self) -> impl Iterator<Item = &Arc<Server>> {
         self.servers.values()
     }
     pub fn server(&self, id: ServerId) -> Option<&Arc<Server>> {
         self.servers.get(&id)
     }
-    /// Was this server let in, and not removed? Before the first has said what it is, each is believed.
+    /// Whether the server is enrolled and not removed. True for any id until the first server has announced itself.
     pub fn is_member(&self, id: ServerId) -> bool {
         self.servers.is_empty() || self.servers.contains_key(&id) || self.identities.contains_key(&Subject::Server(id))
     }
-    /// Was this server removed? Of many the newest are remembered.
+    /// Whether the server was removed. Only the most recent removals are remembered.
     pub fn was_removed(&self, id: ServerId) -> bool {
         self.removed_servers.contains(&id)
     }
@@ -281,11 +280,11 @@ impl State {
     pub fn removed_nodes(&self) -> impl Iterator<Item = &NodeId> {
         self.removed_nodes.iter()
     }
-    /// Was this node removed, and did not join again since? Of many the newest are remembered.
+    /// Whether the node was removed and has not rejoined. Only the most recent removals are remembered.
     pub fn was_node_removed(&self, id: NodeId) -> bool {
         self.removed_nodes.contains(&id)
     }
-    /// Would a caller be judged alike by both? False also where that cannot be told without looking at everybody.
+    /// Whether both States authorize the same callers. Compares pointers, so it may be false for equal contents.
     pub fn knows_the_same_as(&self, other: &State) -> bool {
         (self.cluster, self.epoch) == (other.cluster, other.epoch)
             && self.identities.ptr_eq(&other.identities)
@@ -358,7 +357,7 @@ impl State {
         let Some(task) = self.tasks.remove(&id) else { return };
         self.by_service.remove(&(task.service.clone(), task.slot, id));
         self.by_node.remove(&(task.node, id));
-        // A node without tasks has no entry, as in an index that is derived anew.
+        // Drop the empty entry, so that the index equals one rebuilt from a snapshot.
         if let Some(usage) = self.usage.get_mut(&task.node) {
             usage.release(&task);
             if usage.tasks == 0 {
@@ -372,10 +371,10 @@ impl State {
     }
 }
 
-/// One object before and after a change: one of them is missing when it came or went.
+/// An object before and after a change; one side is `None` if it was added or removed.
 type Moved<'a, T> = [Option<&'a Arc<T>>; 2];
 
-/// What differs between two tables. What they share is not looked at.
+/// Diffs two persistent maps, skipping the subtrees they share.
 fn moved<'a, K: Ord, T: PartialEq>(
     before: &'a OrdMap<K, Arc<T>>,
     after: &'a OrdMap<K, Arc<T>>,
@@ -387,12 +386,12 @@ fn moved<'a, K: Ord, T: PartialEq>(
     })
 }
 
-/// The name before all valid names.
+/// The lowest valid service name, for range scans.
 fn lowest_service() -> ServiceName {
     "0".parse().expect("a digit is a valid name, and digits sort before letters")
 }
 
-/// The outcome of a command that has nothing else to say.
+/// The plain success outcome.
 fn done(state: &State, changed: bool) -> Outcome {
     Outcome::Done { revision: state.revision, changed }
 }

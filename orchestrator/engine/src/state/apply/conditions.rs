@@ -1,4 +1,4 @@
-//! What a node says of itself.
+//! Applies the node conditions that an agent reports.
 
 use proto::id::NodeId;
 use proto::node::NodeConditions;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{State, done};
 use crate::outcome::{Outcome, Rejection};
 
-/// Takes over a node's conditions; what changed for people becomes an event.
+/// Stores a node's conditions, and records an event when a problem appears or clears.
 pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions) -> Outcome {
     let Some(known) = state.nodes.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoNode(id)) };
     if known.conditions == *conditions {

@@ -1,4 +1,4 @@
-//! Commands about projects and services: what operators ask for.
+//! Operator commands that apply, scale and delete projects and services.
 
 use proto::id::{ProjectName, ServiceKey, ServiceName, Slot};
 use proto::limits::{RELEASES_KEPT, REPLICAS_MAX};
@@ -26,14 +26,14 @@ pub(super) fn put(state: &mut State, spec: &ProjectSpec, expected: Option<u64>, 
     put_whole(state, present.as_deref(), Made { spec, origin: Origin::Applied, notices })
 }
 
-/// A release in the making.
+/// The inputs for a new release.
 pub(super) struct Made {
     pub(super) spec: ProjectSpec,
     pub(super) origin: Origin,
     pub(super) notices: Vec<String>,
 }
 
-/// The next release, unless it is what the present one is.
+/// Validates a complete spec and stores it as a new release, unless it equals the current one.
 pub(super) fn put_whole(state: &mut State, present: Option<&Project>, made: Made) -> Outcome {
     let Made { spec, origin, mut notices } = made;
     let problems = admission::admit(state, &spec);
@@ -56,16 +56,16 @@ pub(super) fn put_whole(state: &mut State, present: Option<&Project>, made: Made
     Outcome::Project { revision: state.revision, release, changed: !unchanged, services, notices }
 }
 
-/// Which of the replaced services cannot serve without a gap, and why.
+/// Notices for the services whose update is forced to be stop-first, and so has downtime.
 fn stopping_first(state: &State, spec: &ProjectSpec, changes: &[(ServiceName, ServiceChange)]) -> Vec<String> {
     let replaced = changes.iter().filter(|(_, change)| *change == ServiceChange::Replaced);
     let told = replaced.filter_map(|(name, _)| {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
-        // What has ended is in nobody's way.
+        // Completed tasks conflict with nothing.
         state.tasks_of(&key).find(|t| !t.is_complete())?;
         match state.stop_first(state.services.get(&key)?)? {
             StopFirst::Asked => None,
-            // A server of before applies the same entry, and says nothing.
+            // Older servers apply the same entry without this notice, and outcomes must match.
             StopFirst::HostPath { .. } if state.version < HOST_PATHS => None,
             because => Some(format!(
                 "service `{name}` stops first: its old container stops before the new one starts, because {because}"
@@ -75,7 +75,7 @@ fn stopping_first(state: &State, spec: &ProjectSpec, changes: &[(ServiceName, Se
     told.collect()
 }
 
-/// Services that kept data in a volume without a name and now name one that is empty: what they had stays where it is.
+/// Notices for services that switch from an anonymous volume to a new named one: their data is not copied.
 fn starting_empty(state: &State, spec: &ProjectSpec) -> Vec<String> {
     let mut notices = Vec::new();
     for (name, service) in &spec.services {
@@ -121,7 +121,7 @@ fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u6
     }
 }
 
-/// Services that a spec does not name stay unless pruning is asked for: absence never removes.
+/// Adds existing services that the spec omits, unless `prune` is set.
 fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool) -> (ProjectSpec, Vec<String>) {
     let mut whole = spec.clone();
     let mut notices = Vec::new();
@@ -162,7 +162,7 @@ fn put_services(state: &mut State, spec: &ProjectSpec, release: u64) -> Vec<(Ser
     changes.into_iter().collect()
 }
 
-/// By name, but whoever is replaced together with a dependency (`restart: true`) after it.
+/// The services sorted by name, except that each comes after its `restart: true` dependencies.
 fn in_order(spec: &ProjectSpec) -> Vec<(&ServiceName, &ServiceSpec)> {
     fn add<'a>(
         spec: &'a ProjectSpec,
@@ -173,7 +173,7 @@ fn in_order(spec: &ProjectSpec) -> Vec<(&ServiceName, &ServiceSpec)> {
         let Some((name, service)) = spec.services.get_key_value(name).filter(|(name, _)| !seen.contains(name)) else {
             return;
         };
-        // Noted before: admission lets no circle through, and one would end here.
+        // Marked before recursing, so that even a cycle (which admission rejects) would terminate.
         seen.insert(name);
         for (other, _) in service.depends_on.iter().filter(|(_, how)| how.restart) {
             add(spec, other, seen, order);
@@ -185,11 +185,11 @@ fn in_order(spec: &ProjectSpec) -> Vec<(&ServiceName, &ServiceSpec)> {
     order
 }
 
-/// What a service is put for.
+/// The context of a service update.
 #[derive(Clone, Copy)]
 struct Cause {
     release: u64,
-    /// A dependency is replaced, and it with that.
+    /// A `restart: true` dependency is being replaced, so this service must be too.
     restarts: bool,
 }
 
@@ -203,7 +203,7 @@ fn put_service(
     let volumes = volumes_used(wanted, &project.volumes);
     let present = state.services.get(&key).cloned();
     let mut spec_hash = spec_hash(state, present.as_deref(), wanted, &volumes);
-    // The same tasks made anew: another hash, which stays theirs as long as nothing changes.
+    // Force new containers for an unchanged spec by deriving a new hash. It persists until the spec changes.
     if restarts && present.as_ref().is_some_and(|p| !p.removing && p.spec_hash == spec_hash) {
         spec_hash = proto::digest::short_hash(&(&spec_hash, release));
     }
@@ -245,7 +245,7 @@ fn put_service(
     change
 }
 
-/// A spec that makes the same tasks has the same hash, also when an earlier version had another way to reckon it.
+/// Keeps the existing hash if the spec is equivalent, even if an older version computed it differently.
 fn spec_hash(
     state: &State,
     present: Option<&Service>,
@@ -308,7 +308,7 @@ pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool) -> Ou
     done(state, true)
 }
 
-/// The named volumes that a project left behind when it was deleted without them.
+/// Removes the volumes left behind by a project that was deleted without them.
 fn delete_kept(state: &mut State, name: &ProjectName) -> Outcome {
     let kept: Vec<Arc<Volume>> =
         state.volumes.values().filter(|v| v.key.project == *name && !v.external).cloned().collect();
@@ -348,7 +348,7 @@ pub(super) fn delete_service(state: &mut State, key: &ServiceKey) -> Outcome {
     done(state, true)
 }
 
-/// Sets the number of replicas, as a release of its own.
+/// Sets the number of replicas, as a new release.
 pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outcome {
     let Some((project, service)) = present(state, key).filter(|(_, s)| !s.removing) else {
         return Outcome::Rejected(Rejection::NoService(key.clone()));
@@ -363,7 +363,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     if service.is_global() {
         return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
             field: format!("services.{}.deploy.mode", key.service),
-            message: format!("`{}` is global: it has one task on each node where it may be", key.service),
+            message: format!("`{}` is global: it has one task on each eligible node", key.service),
             hint: "narrow `deploy.placement.constraints`, or write `mode: replicated`, and apply".to_owned(),
         }]));
     }
@@ -386,7 +386,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     done(state, true)
 }
 
-/// A number set by hand outlasts a change that is taken back: it is no part of the change.
+/// Applies the new replica count to the rollback target too, so that a rollback does not undo manual scaling.
 fn rescale(state: &mut State, key: &ServiceKey, before: &Service, replicas: u32) {
     let Some(mut service) = state.services.get(key).map(|s| (**s).clone()) else { return };
     service.rollout = before.rollout.clone();

@@ -1,4 +1,4 @@
-//! Rollouts are judged, paused, taken back and end: what reconcile decided, and what operators steer.
+//! Applies rollout transitions from plans (fail, pause, roll back, finish) and operators (pause, resume, undo).
 
 use proto::id::{ServiceKey, ServiceName, Slot, TaskId};
 use proto::task_state::TaskStatus;
@@ -43,7 +43,7 @@ pub(super) fn fail_slot(
     Ok(())
 }
 
-/// What is known of a failed task's output.
+/// The last log lines recorded for a failed task.
 fn log_of(task: &Task) -> Vec<String> {
     match &task.setback {
         Some(setback) if !setback.log.is_empty() => setback.log.clone(),
@@ -51,7 +51,7 @@ fn log_of(task: &Task) -> Vec<String> {
     }
 }
 
-/// The last lines of a task's log come after its end: they are added to what was noted of it.
+/// Adds a task's last log lines to its recorded failure; agents report them after the exit itself.
 pub(super) fn log_came(state: &mut State, task: &Task, status: &TaskStatus) {
     if status.last_log.is_empty() {
         return;
@@ -87,7 +87,7 @@ pub(super) fn hold_slot(state: &mut State, key: &ServiceKey, slot: Slot, reason:
     Ok(())
 }
 
-/// A slot that was held has a task.
+/// Clears a slot's unschedulable mark now that it has a task.
 pub(super) fn slot_placed(state: &mut State, key: &ServiceKey, slot: Slot) {
     let is_held = |s: &Arc<Service>| s.rollout.as_ref().is_some_and(|r| r.unplaced.contains_key(&slot));
     if state.services.get(key).is_some_and(is_held) {
@@ -116,7 +116,7 @@ pub(super) fn fail(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resu
     Ok(())
 }
 
-/// `web.1: exit code 1`, the log of that task, and the task.
+/// The rollout's first failure: a summary such as `web.1: exit code 1`, the last log lines, and the task.
 fn failure_words(state: &State, key: &ServiceKey) -> Option<(String, Vec<String>, Option<TaskId>)> {
     let rollout = state.services.get(key)?.rollout.as_ref()?;
     let Some((slot, failure)) = rollout.first_failure() else { return Some((String::new(), Vec::new(), None)) };
@@ -131,7 +131,7 @@ fn failure_words(state: &State, key: &ServiceKey) -> Option<(String, Vec<String>
 
 pub(super) fn finish(state: &mut State, key: &ServiceKey, reason: &Reason) -> Result<(), Refused> {
     let service = state.services.get(key).cloned().ok_or("its service is gone")?;
-    // A slot without a task is one that no node can hold.
+    // An empty slot is unschedulable and does not block the rollout.
     let is_done = |slot: Slot| {
         let wanted = || state.tasks_of(key).filter(|t| t.slot == slot && t.is_wanted());
         wanted().next().is_none() || wanted().any(|t| t.spec_hash == service.spec_hash && t.is_satisfied())
@@ -157,13 +157,13 @@ pub(super) fn finish(state: &mut State, key: &ServiceKey, reason: &Reason) -> Re
     Ok(())
 }
 
-// --- Going back ---
+// --- Rollback ---
 
-/// Every service that the failed release changed becomes what it was before, as a release of its own.
+/// Restores every service that the failed release changed, as a new release.
 pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) -> Result<(), Refused> {
     let failed = state.services.get(key).cloned().ok_or("its service is gone")?;
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
-    let rollout = failed.rollout.as_ref().filter(|r| r.back.is_none()).ok_or("it goes back already")?;
+    let rollout = failed.rollout.as_ref().filter(|r| r.back.is_none()).ok_or("it is rolling back already")?;
     let to = rollout.from.as_ref().map(|f| f.release).ok_or("there is nothing to go back to")?;
     let (cause, log, task) = failure_words(state, key).ok_or("nothing is being rolled out")?;
     let back = Arc::new(Back { of: rollout.release, to, cause: cause.clone(), log, task });
@@ -186,7 +186,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     Ok(())
 }
 
-/// The project's spec with those services as before that the release changed, and these.
+/// The project's spec with the services changed by `release` restored, and the list of those services.
 fn restored(state: &State, project: &Project, release: u64) -> (proto::spec::ProjectSpec, Vec<Arc<Service>>) {
     let mut spec = (**project.spec()).clone();
     let mut changed = Vec::new();
@@ -230,7 +230,7 @@ fn restore(state: &mut State, service: &Service, back: &Arc<Back>, release: u64)
 
 // --- Operators ---
 
-/// Pauses a rollout, lets it go on, or undoes it.
+/// Pauses, resumes or undoes a rollout.
 pub(super) fn steer(state: &mut State, key: &ServiceKey, how: Steer) -> Outcome {
     let Some((project, service)) = project::present(state, key).filter(|(_, s)| !s.removing) else {
         return Outcome::Rejected(Rejection::NoService(key.clone()));
@@ -259,7 +259,7 @@ fn pause_by_hand(state: &mut State, service: &Service) -> Outcome {
     done(state, true)
 }
 
-/// It goes on; what failed so far is forgiven.
+/// Resumes a paused or failed rollout, resetting its failures and deadlines.
 fn resume(state: &mut State, service: &Service) -> Outcome {
     let key = &service.key;
     match service.rollout.as_ref().map(|r| &r.state) {
@@ -284,7 +284,7 @@ fn resume(state: &mut State, service: &Service) -> Outcome {
     done(state, true)
 }
 
-/// The service's spec of an earlier release, as a release of its own.
+/// Restores the service's spec from an earlier release, as a new release.
 fn undo(state: &mut State, project: &Project, service: &Service, to: Option<u64>) -> Outcome {
     let name = &service.key.service;
     let spec = match earlier(project, service, to) {
@@ -293,7 +293,7 @@ fn undo(state: &mut State, project: &Project, service: &Service, to: Option<u64>
     };
     let (number, release) = spec;
     let mut spec = (**project.spec()).clone();
-    let Some(before) = release.services.get(name) else { return refused(&service.key, "it was not there") };
+    let Some(before) = release.services.get(name) else { return refused(&service.key, "not in that release") };
     for (volume, defined) in volumes_used(before, &release.volumes) {
         spec.volumes.insert(volume, defined);
     }
@@ -322,6 +322,6 @@ fn earlier<'a>(
         (Some(release), _) if release.spec.services.contains_key(name) => Ok((release.number, &release.spec)),
         (Some(_), Some(number)) => Err(format!("release {number} has no service `{name}`")),
         (_, Some(number)) => Err(format!("release {number} is not kept; there are {}", kept())),
-        _ => Err("no release is kept in which it was another; `ctl rollout history` lists them".to_owned()),
+        _ => Err("no kept release has a different spec for it; `ctl rollout history` lists them".to_owned()),
     }
 }
