@@ -96,7 +96,7 @@ async fn run_with(
     if mode == DataplaneMode::Process {
         gate = NetworkGate(Some(status_seen.clone()));
         rooms.spawn(until(stop.clone(), client::run(dataplane_dir()?, plans_seen.clone(), status)));
-        rooms.spawn(until(stop.clone(), containers::set_up(sets(), views(), interfaces)));
+        rooms.spawn(until(stop.clone(), containers::set_up(sets(), views(), status_seen.clone(), interfaces)));
         rooms.spawn(until(stop.clone(), containers::watch_clients(sets(), views(), connections.clone())));
         rooms.spawn(until(stop.clone(), self_test::run(plans_seen, firewall_problem)));
     } else {

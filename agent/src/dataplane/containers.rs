@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::id::TaskId;
+use proto::ranges::Ranges;
 use tokio::sync::watch;
 
+use super::protocol::DataplaneStatus;
 use crate::network::connections::{Connections, has_clients};
 use crate::network::namespace::{self, NamespaceSetup};
 use crate::network::plan::Interface;
@@ -27,13 +29,15 @@ type Configured = BTreeMap<Ipv4Addr, (NamespaceSetup, Interface)>;
 pub async fn set_up(
     mut accepted: Accepted,
     mut views: watch::Receiver<View>,
+    status: watch::Receiver<Option<DataplaneStatus>>,
     interfaces: watch::Sender<Option<BTreeMap<Ipv4Addr, Interface>>>,
 ) {
     let mut done = Configured::new();
     loop {
         let (set, view) = (accepted.borrow_and_update().clone(), views.borrow_and_update().clone());
         if let (Some(set), Some(pids), Some(bridge)) = (set, view.pids, view.bridge) {
-            let work = tokio::task::spawn_blocking(move || set_up_missing(done, &set, &pids, &bridge));
+            let tunnelled = status.borrow().as_ref().and_then(|status| status.tunnelled);
+            let work = tokio::task::spawn_blocking(move || set_up_missing(done, &set, &pids, &bridge, tunnelled));
             done = work.await.unwrap_or_default();
             publish(&interfaces, Some(done.iter().map(|(at, (_, interface))| (*at, interface.clone())).collect()));
         }
@@ -45,7 +49,13 @@ pub async fn set_up(
     }
 }
 
-fn set_up_missing(mut done: Configured, set: &AssignmentSet, pids: &BTreeMap<TaskId, i64>, bridge: &str) -> Configured {
+fn set_up_missing(
+    mut done: Configured,
+    set: &AssignmentSet,
+    pids: &BTreeMap<TaskId, i64>,
+    bridge: &str,
+    tunnelled: Option<(Ranges, u32)>,
+) -> Configured {
     let (ports, has_ipv6) = (namespace::host_interfaces(), namespace::host_has_ipv6());
     let configure = |task: &Assignment| {
         let (pid, address) = (*pids.get(&task.task)?, task.own_address()?);
@@ -53,7 +63,7 @@ fn set_up_missing(mut done: Configured, set: &AssignmentSet, pids: &BTreeMap<Tas
         let wants_ipv6 = has_ipv6 && !task.container.kernel.sysctls.iter().any(disables);
         let published = set.forwards.iter().filter(|forward| wants_ipv6 && forward.service == task.service);
         let ipv6_ports = published.map(|forward| forward.port.target).collect();
-        let setup = NamespaceSetup { pid, address, gateway: set.network.gateway, ipv6_ports };
+        let setup = NamespaceSetup { pid, address, gateway: set.network.gateway, ipv6_ports, tunnelled };
         let interface = match done.remove(&address) {
             Some((before, interface)) if before == setup && ports.contains(&interface.port) => Ok(interface),
             _ => namespace::set_up(&setup, bridge),

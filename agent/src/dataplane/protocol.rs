@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use proto::id::TaskId;
 use proto::node::ForwardStatus;
+use proto::ranges::Ranges;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
@@ -49,6 +50,8 @@ pub struct DataplaneStatus {
     pub warning: String,
     /// The latest repair of rules or routes, in words.
     pub repair: String,
+    /// The ranges that tunnels lead to, and the smallest MTU among the tunnels; `None` without any.
+    pub tunnelled: Option<(Ranges, u32)>,
 }
 
 pub(super) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {

@@ -100,6 +100,7 @@ impl Rules {
         self.status.tasks = known.map(|(id, _)| *id).collect();
         self.status.paused.clone_from(&plan.paused);
         self.status.failure.clear();
+        self.status.tunnelled = plan.table.ranges.zip(done.tunnel_mtu);
         if !done.repaired.is_empty() {
             self.repairs += 1;
             let (what, count) = (done.repaired.join(" and "), self.repairs);

@@ -12,7 +12,7 @@ use proto::id::ClusterId;
 
 use super::conntrack;
 use super::nftables::{self, Table};
-use super::overlay::{Overlay, Tunnel};
+use super::overlay::{Overlay, Tunnel, smallest_mtu};
 use super::plan::{NetworkPlan, link_local};
 use super::routes::{self, Link};
 use super::ruleset::{FORWARDER_MARK, Ruleset, ruleset, table_names};
@@ -44,6 +44,7 @@ pub struct Reconciled {
     /// What another program had changed or removed.
     pub repaired: Vec<&'static str>,
     pub overlay_problem: Option<String>,
+    pub tunnel_mtu: Option<u32>,
 }
 
 impl Kernel {
@@ -68,7 +69,12 @@ impl Kernel {
             self.overlay_failure = written.err().map(|error| format!("cannot set up tunnels to other nodes: {error}; the kernel needs VXLAN, and UDP port 4789 must be free"));
         }
         let overlay_problem = self.overlay_failure.clone().or_else(|| self.overlay.problem(plan));
-        Ok(Some(Reconciled { bridge_index: bridge.index, repaired, overlay_problem }))
+        Ok(Some(Reconciled {
+            bridge_index: bridge.index,
+            repaired,
+            overlay_problem,
+            tunnel_mtu: smallest_mtu(&self.overlay.tunnels),
+        }))
     }
 
     /// Returns whether the tables had been tampered with.

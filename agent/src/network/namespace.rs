@@ -9,6 +9,7 @@ use std::os::fd::AsFd;
 use netlink_packet_route::AddressFamily::Inet6;
 use netlink_packet_route::link::InfoBridgePort;
 use netlink_packet_route::rule::{RuleAttribute, RulePortRange};
+use proto::ranges::Ranges;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::plan::{Interface, link_local};
@@ -26,6 +27,9 @@ pub struct NamespaceSetup {
     pub gateway: Ipv4Addr,
     /// Container ports that IPv6 clients reach through published ports.
     pub ipv6_ports: BTreeSet<u16>,
+    /// The ranges that may lie behind a tunnel, and its MTU. Left to path MTU discovery, a container would lose its first
+    /// large datagram, and with br_netfilter every one to a service address.
+    pub tunnelled: Option<(Ranges, u32)>,
 }
 
 /// Runs `act` in a network namespace, on a thread that ends there.
@@ -48,6 +52,11 @@ pub fn set_up(setup: &NamespaceSetup, bridge: &str) -> io::Result<Interface> {
     routes::set_port_options(port.index, vec![InfoBridgePort::HairpinMode(true)])?;
     let ipv6 = within(&namespace, || {
         routes::set_sysctl(&format!("ipv4/conf/{}/route_localnet", inside.name), "1")?;
+        if let Some((ranges, mtu)) = setup.tunnelled {
+            for net in [ranges.containers, ranges.services] {
+                routes::set_route_mtu(net, setup.gateway, inside.index, mtu)?;
+            }
+        }
         nftables::run(&ruleset::in_container(setup.gateway).load())?;
         Ok(!setup.ipv6_ports.is_empty() && route_ipv6_replies(setup, &inside).is_ok())
     })?;

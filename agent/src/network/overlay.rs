@@ -1,7 +1,7 @@
 //! Tunnels to the other nodes: which there should be, their MTU, whether they work, and their entries in the kernel.
 //!
-//! A tunnel's entries are written when it changes, and again each second while its probe fails. That repairs them without
-//! reading back some thousand entries. `kernel` calls this, and loads the rules that go with it.
+//! A tunnel's entries are written when it changes, and those of a few tunnels again each second, in turn. That repairs
+//! them without reading back some thousand entries. `kernel` calls this, and loads the rules that go with it.
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -18,6 +18,8 @@ use super::routes::{self, Link};
 use super::vxlan::{self, CONTAINER_MTU, OVERHEAD_BYTES, UDP_PORT, Vxlan};
 
 const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// Tunnels whose entries are written again with each probe.
+const REWRITTEN: usize = 16;
 /// What every IPv4 link carries.
 const MTU_MIN: u32 = 576;
 /// Marks connections that another node's forwarder opened from a client's address; the bits outside the mask name that node.
@@ -40,6 +42,8 @@ pub(super) struct Overlay {
     /// What was last written into the kernel; `None` before the first time.
     written: Option<Vec<Tunnel>>,
     device: Option<Device>,
+    /// Which `REWRITTEN` tunnels are next.
+    turn: usize,
 }
 
 #[derive(Debug)]
@@ -103,7 +107,10 @@ impl Overlay {
             (device.vxlan, written) = (Vxlan::open(plan.cluster, bridge, local)?, None);
         }
         let (mut repaired, written) = (!is_plugged_in, written.unwrap_or_default());
-        for tunnel in self.tunnels.iter().filter(|t| t.health == TunnelHealth::Silent || !written.contains(t)) {
+        self.turn = (self.turn + 1) % self.tunnels.len().div_ceil(REWRITTEN);
+        for (_, tunnel) in
+            self.tunnels.iter().enumerate().filter(|(at, t)| at / REWRITTEN == self.turn || !written.contains(t))
+        {
             let was_missing = device.vxlan.put_peer(&tunnel.network, tunnel.host, tunnel.mtu)?;
             repaired |= was_missing && written.iter().any(|old| old.network == tunnel.network);
         }

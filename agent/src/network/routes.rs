@@ -3,15 +3,15 @@
 //! Functions that add something are idempotent, and return whether it was missing.
 
 use std::io;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
+use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 use netlink_packet_route::link::{
     InfoBridgePort, InfoPortData, InfoPortKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
 };
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteProtocol, RouteScope, RouteType,
 };
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
@@ -140,6 +140,18 @@ pub(super) fn add_link_route(net: Cidr, link: u32) -> io::Result<bool> {
     (route.header.destination_prefix_length, route.header.scope) = (net.prefix(), RouteScope::Link);
     route.attributes.push(RouteAttribute::Destination(RouteAddress::Inet(net.address())));
     add(Message::NewRoute(route))
+}
+
+/// `ip route replace NET via GATEWAY dev LINK mtu MTU`.
+pub(super) fn set_route_mtu(net: Cidr, gateway: Ipv4Addr, link: u32, mtu: u32) -> io::Result<()> {
+    let mut route = route(AddressFamily::Inet, RouteType::Unicast, link, RouteHeader::RT_TABLE_MAIN.into());
+    route.header.destination_prefix_length = net.prefix();
+    route.attributes.extend([
+        RouteAttribute::Destination(RouteAddress::Inet(net.address())),
+        RouteAttribute::Gateway(RouteAddress::Inet(gateway)),
+        RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)]),
+    ]);
+    request(Message::NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE).map(drop)
 }
 
 /// `ip route add local default dev LINK table TABLE`: whatever is looked up in that table goes to a local socket.

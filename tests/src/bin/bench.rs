@@ -41,8 +41,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // The part `doors` is a ratio of the same program with and without a flood; it says how it was built.
-    let is_ratio = parts.iter().all(|part| part == "doors");
+    // `doors` compares the program with itself, and most of `network` is the kernel's work: a debug build tells something.
+    let is_ratio = parts.iter().all(|part| part == "doors" || part == "network");
     if cfg!(debug_assertions) && is_ratio {
         println!("built without optimisation");
     } else if cfg!(debug_assertions) {

@@ -34,7 +34,8 @@ impl Host {
     /// A host on which nothing of Wherry runs yet.
     pub fn bare() -> Host {
         let engine = PrivateEngine::start(Options::default());
-        Host { net: Netns::named(engine.namespace()), engine, program: program().with_file_name("wherry") }
+        let program = program().with_file_name("wherry");
+        Host { net: Netns::named(engine.namespace()), engine, program }
     }
 
     /// A cluster of one host.
