@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::states::SlotState;
 use proto::v1;
 
 use crate::args::{DescribeArgs, Kind};
@@ -156,7 +157,7 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
         );
         page.field("Generation", service.generation.to_string());
         if let Some(rollout) = &service.rollout {
-            let done = rollout.slots.iter().filter(|s| s.state == "done").count();
+            let done = rollout.slots.iter().filter(|s| s.state() == Some(SlotState::Done)).count();
             let cause =
                 if rollout.cause.is_empty() { String::new() } else { format!("\n{}", one_line(&rollout.cause)) };
             let slots = rollout.slots.len();

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
+use proto::states::VolumeState;
 use proto::v1;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -399,7 +400,7 @@ async fn delete_kept(client: &Client) -> Result<(), Failure> {
         let _ = client.delete_project(project, true).await;
     }
     let end = tokio::time::Instant::now() + DOWN_TIMEOUT;
-    while client.snapshot("", 0).await?.volumes.iter().any(|v| v.state == "removing") {
+    while client.snapshot("", 0).await?.volumes.iter().any(|v| v.state() == Some(VolumeState::Removing)) {
         if tokio::time::Instant::now() >= end {
             return Err(Failure::new(Exit::TimedOut, "volumes of deleted projects are still there")
                 .hint("`ctl get volumes` names them; run `ctl dev down --volumes` again"));

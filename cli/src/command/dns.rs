@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
+use proto::states::NodeState;
 use proto::v1;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
@@ -41,7 +42,7 @@ fn resolver(snapshot: &v1::Snapshot, asked: Option<&str>) -> Result<(String, Soc
     let info = |n: &v1::Node| n.info.clone().unwrap_or_default();
     let is_it = |n: &&v1::Node| match asked {
         Some(name) => info(n).hostname == name || info(n).id == name,
-        None => n.state == "ready",
+        None => n.state() == Some(NodeState::Ready),
     };
     let node = snapshot.nodes.iter().find(is_it).ok_or_else(|| match asked {
         Some(name) => name::not_found("node", name).hint("see `ctl get nodes`"),

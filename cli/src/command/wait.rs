@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use proto::states::{NodeState, VolumeState};
 use proto::v1;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -211,7 +212,8 @@ fn leftovers(snapshot: &v1::Snapshot, project: &str, only: Option<&str>) -> Vec<
         its.find_map(|task| lost_node(snapshot, &task.node))
     };
     let mut lines: Vec<Line> = left.into_iter().map(|(name, count)| line(name, count, of_service(name))).collect();
-    let mut volumes = snapshot.volumes.iter().filter(|v| v.project == project && v.state == "removing");
+    let mut volumes =
+        snapshot.volumes.iter().filter(|v| v.project == project && v.state() == Some(VolumeState::Removing));
     if only.is_none()
         && let Some(node) = volumes.find_map(|volume| lost_node(snapshot, &volume.node))
     {
@@ -222,7 +224,11 @@ fn leftovers(snapshot: &v1::Snapshot, project: &str, only: Option<&str>) -> Vec<
 
 /// The name of a node, if it is lost.
 fn lost_node<'a>(snapshot: &'a v1::Snapshot, id: &str) -> Option<&'a str> {
-    let lost = snapshot.nodes.iter().filter(|node| node.state == "down").filter_map(|node| node.info.as_ref());
+    let lost = snapshot
+        .nodes
+        .iter()
+        .filter(|node| node.state() == Some(NodeState::Down))
+        .filter_map(|node| node.info.as_ref());
     lost.into_iter().find(|info| info.id == id).map(|info| info.hostname.as_str())
 }
 

@@ -26,7 +26,7 @@ pub struct RevocableBody<F> {
 
 impl<F> std::fmt::Debug for RevocableBody<F> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Guarded").field("half", &self.half).finish_non_exhaustive()
+        f.debug_struct("RevocableBody").field("half", &self.half).finish_non_exhaustive()
     }
 }
 

@@ -39,7 +39,7 @@ pub struct StoredIdentity {
 
 impl std::fmt::Debug for StoredIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Kept({} of {})", self.subject, self.cluster)
+        write!(f, "IdentityFile({} of {})", self.subject, self.cluster)
     }
 }
 
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(read.key().expect("a key").public(), key.public());
         assert_eq!(read.subject().expect("a subject"), Subject::Agent(NodeId(3)));
         assert_eq!((read.half_unix_ms(), read.is_over(299), read.is_over(300)), (200, false, true));
-        assert_eq!(format!("{read:?}"), "Kept(agent/0000000000000003 of 0000000000000007)");
+        assert_eq!(format!("{read:?}"), "IdentityFile(agent/0000000000000003 of 0000000000000007)");
         let newer = String::from_utf8(kept.write()).expect("text").replace("\"version\": 1", "\"version\": 2");
         assert!(matches!(StoredIdentity::read(newer.as_bytes()), Err(IdentityFileError::Newer(2))));
         assert!(matches!(StoredIdentity::read(&kept.write()[..40]), Err(IdentityFileError::Damaged(_))));

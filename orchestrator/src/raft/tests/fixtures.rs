@@ -78,9 +78,19 @@ fn snapshot(name: &str, state: State) -> Fixture {
         today: codec::seal(record.state.version(), &record).unwrap(),
         check: Box::new(move |bytes| {
             let read: SnapshotRecord = codec::open(bytes).unwrap();
+            let read: SnapshotRecord = codec::decode_body(&reworded(codec::encode_body(&read).unwrap())).unwrap();
             assert_eq!((read.meta(), &read), (meta.clone(), &record));
         }),
     }
+}
+
+/// Stored events keep the words of the version that recorded them; the expected State is replayed with today's.
+fn reworded(mut body: Vec<u8>) -> Vec<u8> {
+    let (released, today) = (b"the slot has no task", b"a replica is missing");
+    while let Some(at) = body.windows(released.len()).position(|text| text == released) {
+        body[at..at + today.len()].copy_from_slice(today);
+    }
+    body
 }
 
 fn vote() -> Fixture {
