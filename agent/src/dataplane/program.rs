@@ -146,7 +146,10 @@ impl Dataplane {
             };
             let dataplane = Arc::clone(self);
             connections.spawn(async move {
-                if let Err(error) = dataplane.answer(BufReader::new(stream)).await {
+                // A reset only means that the agent has ended.
+                if let Err(error) = dataplane.answer(BufReader::new(stream)).await
+                    && error.kind() != io::ErrorKind::ConnectionReset
+                {
                     tracing::warn!(%error, "a control connection failed; serving on with the last plan");
                 }
             });

@@ -135,7 +135,7 @@ fn service_or_task(text: &str, kind: Kind, scope: &Scope, snapshot: &v1::Snapsho
         return Ok(service_page(&found.key, snapshot));
     };
     let of_slot = snapshot.tasks.iter().filter(|t| t.service.as_ref() == Some(&found.key) && t.slot == slot);
-    match of_slot.max_by_key(|t| (t.desired != "stop", t.id)) {
+    match of_slot.max_by_key(|t| (t.is_wanted(), t.id)) {
         Some(task) => Ok(task_page(task, snapshot)),
         None => Err(Failure::refused(format!("`{found}` has no container now")).hint(format!("ctl why {found}"))),
     }

@@ -90,8 +90,8 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
     foreground(session, &home, config, loaded).await
 }
 
-/// Stops a background cluster that runs another executable, so that this one can take over. Containers keep running;
-/// DNS and published ports are down in between.
+/// Stops a background cluster that runs another executable, so that this one can take over. Containers and
+/// the data plane keep running.
 async fn upgrade(session: &mut Session, home: &Home, config: &DevConfig) -> Result<(), Failure> {
     let Some(id) = home.holder() else { return Ok(()) };
     let name = &config.name;

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, UdpSocket};
 
-use rustix::process::Signal;
+use rustix::process::{Signal, kill_process};
 use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::dev::project;
+use tests::docker::host::Host;
 use tests::docker::netns::{Netns, SILENCE, echo, exchange};
 use tests::docker::until_true;
 
@@ -23,6 +24,14 @@ fn transfers(from: &Netns, to: (IpAddr, u16), client: IpAddr) {
     assert_eq!([greeting.client, from.udp(to).client], [client; 2]);
     echo(&stream, 64 << 10).expect("a large transfer passes");
     exchange(&from.udp_socket(to.into(), SILENCE * 20), 64_000).expect("a large datagram passes");
+}
+
+/// Freezes the agent until its node `is_lost`, then kills it. Killed at once, it would be given time to restart.
+#[track_caller]
+fn lose_agent(host: &Host, is_lost: impl FnMut() -> bool) {
+    kill_process(host.process("agent"), Signal::STOP).expect("the agent runs");
+    until_true("the node counts as lost", is_lost);
+    host.end("agent", Signal::KILL);
 }
 
 #[test]
@@ -71,8 +80,7 @@ fn three_hosts_are_one_network_under_the_rules_of_every_docker() {
         assert!(hosts[1].net.sh("sleep 0.2; nft list table ip seen").contains(&format!("packets {count} ")));
     }
 
-    hosts[1].end("agent", Signal::KILL);
-    until_true("the node counts as lost", || resolve(&webs[0], "tasks.db").is_empty());
+    lose_agent(&hosts[1], || resolve(&webs[0], "tasks.db").is_empty());
     transfers(&webs[0].net, (db_vip, PORT), webs[0].address);
     transfers(&db.net, (webs[2].address, PORT), db.address);
     transfers(outside, (Cluster::address(0).into(), 8000), SWITCH.into());
@@ -121,7 +129,6 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     second.end("agent", Signal::TERM);
     cluster.start(1);
     works();
-    second.end("agent", Signal::KILL);
-    until_true("the lost node can be removed", || first.ctl(&["node", "remove", "pi-2"]).exit == 0);
+    lose_agent(second, || first.ctl(&["node", "remove", "pi-2"]).exit == 0);
     until_true("its entries are removed", is_gone);
 }

@@ -260,7 +260,8 @@ fn attributes(spec: &BuildSpec, recipe: Option<&Recipe>) -> BTreeMap<String, Str
     all
 }
 
-/// Strips wrapper prefixes from a BuildKit error. `frontend`: the `# syntax=` image, if no step had started.
+/// Strips wrapper prefixes from a BuildKit error. If the error names `frontend`, the Dockerfile's `# syntax=` image,
+/// says that this image cannot be pulled.
 fn cause(words: &str, frontend: Option<&str>) -> String {
     let mut words = words;
     let passed_on = [

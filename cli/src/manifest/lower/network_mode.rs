@@ -93,7 +93,7 @@ fn of_service(
     stop_first(service);
 }
 
-/// The old and the new container would bind the same ports, unless the manifest says that they can share them.
+/// Defaults updates and rollbacks to stop-first: in a shared network namespace, old and new would bind the same ports.
 fn stop_first(service: &mut Service) {
     for order in [&mut service.spec.update.order, &mut service.spec.rollback.order] {
         order.get_or_insert(UpdateOrder::StopFirst);
