@@ -110,32 +110,32 @@ pub enum Command {
     /// Show the versions of ctl and of the server
     Version(VersionArgs),
     #[command(hide = true)]
-    Up(Rest),
+    Up(IgnoredArgs),
     #[command(hide = true)]
-    Down(Rest),
+    Down(IgnoredArgs),
     #[command(hide = true)]
-    Run(Rest),
+    Run(IgnoredArgs),
     #[command(hide = true)]
-    Stop(Rest),
+    Stop(IgnoredArgs),
     #[command(hide = true)]
-    Rm(Rest),
+    Rm(IgnoredArgs),
     #[command(hide = true)]
-    Exec(Rest),
+    Exec(IgnoredArgs),
     #[command(hide = true)]
-    Inspect(Rest),
+    Inspect(IgnoredArgs),
     #[command(hide = true, alias = "start")]
-    Restart(Rest),
+    Restart(IgnoredArgs),
     #[command(hide = true, alias = "list")]
-    Ls(Rest),
+    Ls(IgnoredArgs),
     #[command(hide = true)]
-    Status(Rest),
+    Status(IgnoredArgs),
     #[command(hide = true)]
-    Build(Rest),
+    Build(IgnoredArgs),
 }
 
 /// Swallows the arguments of a Docker-style command that ctl only answers with a hint.
 #[derive(Debug, ClapArgs)]
-pub struct Rest {
+pub struct IgnoredArgs {
     /// Ignored.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
     pub rest: Vec<String>,

@@ -14,7 +14,7 @@ use super::conntrack;
 use super::nftables::{self, Table};
 use super::overlay::{Overlay, Tunnel, smallest_mtu};
 use super::plan::{NetworkPlan, link_local};
-use super::routes::{self, Link};
+use super::routes::{self, NetDevice};
 use super::ruleset::{FORWARDER_MARK, Ruleset, ruleset, table_names};
 use super::vxlan;
 use crate::dns::zone::Zone;
@@ -33,7 +33,7 @@ pub struct Kernel {
 #[derive(Debug)]
 struct RuleInputs {
     plan: Arc<NetworkPlan>,
-    bridge: Link,
+    bridge: NetDevice,
     tunnels: Vec<Tunnel>,
 }
 
@@ -78,7 +78,7 @@ impl Kernel {
     }
 
     /// Returns whether the tables had been tampered with.
-    fn reconcile_rules(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone, bridge: &Link) -> io::Result<bool> {
+    fn reconcile_rules(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone, bridge: &NetDevice) -> io::Result<bool> {
         let generation = nftables::generation()?;
         let is_damaged = |rules: &Ruleset| generation != self.verified && !rules.tables.iter().all(Table::is_loaded);
         let was_damaged = self.loaded.take_if(|(_, rules)| is_damaged(rules)).is_some();
@@ -119,7 +119,7 @@ impl Kernel {
 }
 
 /// Returns whether anything was missing.
-fn add_routes(plan: &NetworkPlan, bridge: &Link) -> io::Result<bool> {
+fn add_routes(plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
     let name = &bridge.name;
     let mut added = routes::set_sysctl(&format!("ipv4/conf/{name}/forwarding"), "1")?;
     // The host routes between neighbours on purpose. Other interfaces keep sending redirects by their own setting.

@@ -13,7 +13,7 @@ use proto::ranges::Ranges;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::plan::{Interface, link_local};
-use super::routes::{self, Link};
+use super::routes::{self, NetDevice};
 use super::{nftables, ruleset};
 
 /// The routing table, inside a container, for replies to IPv6 clients.
@@ -64,7 +64,7 @@ pub fn set_up(setup: &NamespaceSetup, bridge: &str) -> io::Result<Interface> {
 }
 
 /// The container's end and the host's. Finding it also proves that the process id has not gone to another program.
-fn veth_pair(namespace: &File, bridge: &str) -> io::Result<(Link, Link)> {
+fn veth_pair(namespace: &File, bridge: &str) -> io::Result<(NetDevice, NetDevice)> {
     let bridge = routes::link_named(bridge)?.ok_or(io::ErrorKind::NotFound)?;
     for inside in within(namespace, routes::links)? {
         if let Some(port) = inside.peer.map(routes::link_at).transpose()?.flatten()
@@ -77,7 +77,7 @@ fn veth_pair(namespace: &File, bridge: &str) -> io::Result<(Link, Link)> {
 }
 
 /// Only replies get an IPv6 route. With a default route, programs would try IPv6 for their own connections, and fail.
-fn route_ipv6_replies(setup: &NamespaceSetup, link: &Link) -> io::Result<()> {
+fn route_ipv6_replies(setup: &NamespaceSetup, link: &NetDevice) -> io::Result<()> {
     let address = link_local(setup.address);
     routes::add_link_local(link, address)?;
     routes::add_default_via(link_local(setup.gateway), link.index, REPLY_TABLE)?;

@@ -14,7 +14,7 @@ use proto::endpoint::OverlayNode;
 
 use super::peer_probe::{PeerProbe, TunnelHealth};
 use super::plan::NetworkPlan;
-use super::routes::{self, Link};
+use super::routes::{self, NetDevice};
 use super::vxlan::{self, CONTAINER_MTU, OVERHEAD_BYTES, UDP_PORT, Vxlan};
 
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ impl Overlay {
     }
 
     /// Puts the tunnels into the kernel, and probes them. Returns whether another program had removed something.
-    pub(super) fn write(&mut self, plan: &NetworkPlan, bridge: &Link) -> io::Result<bool> {
+    pub(super) fn write(&mut self, plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
         let mut written = self.written.take();
         let (Some(local), Some(mtu), Some(ranges)) =
             (local_address(plan), smallest_mtu(&self.tunnels), plan.table.ranges)
@@ -171,7 +171,7 @@ fn path_mtu(host: Ipv4Addr) -> Option<u32> {
 fn route_back_to_entry(
     vxlan: Vxlan,
     gateway: Ipv4Addr,
-    bridge: &Link,
+    bridge: &NetDevice,
     placeholder: Ipv4Addr,
     mtu: u32,
 ) -> io::Result<bool> {

@@ -24,7 +24,7 @@ use super::netlink;
 const RULE_PRIORITY: u32 = 87;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Link {
+pub(super) struct NetDevice {
     pub(super) index: u32,
     pub(super) name: String,
     pub(super) mac: String,
@@ -48,33 +48,33 @@ pub(super) fn add(message: Message) -> io::Result<bool> {
 
 // === Links ===
 
-pub(super) fn links() -> io::Result<Vec<Link>> {
+pub(super) fn links() -> io::Result<Vec<NetDevice>> {
     get_links(LinkMessage::default(), NLM_F_DUMP)
 }
 
-pub(super) fn link_named(name: &str) -> io::Result<Option<Link>> {
+pub(super) fn link_named(name: &str) -> io::Result<Option<NetDevice>> {
     let mut query = LinkMessage::default();
     query.attributes.push(LinkAttribute::IfName(name.to_owned()));
     Ok(get_links(query, 0)?.pop())
 }
 
-pub(super) fn link_at(index: u32) -> io::Result<Option<Link>> {
+pub(super) fn link_at(index: u32) -> io::Result<Option<NetDevice>> {
     let mut query = LinkMessage::default();
     query.header.index = index;
     Ok(get_links(query, 0)?.pop())
 }
 
-fn get_links(query: LinkMessage, flags: u16) -> io::Result<Vec<Link>> {
+fn get_links(query: LinkMessage, flags: u16) -> io::Result<Vec<NetDevice>> {
     let replies = match request(Message::GetLink(query), flags) {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::NODEV) => Vec::new(),
         replies => replies?,
     };
     let parse = |reply| {
         let Message::NewLink(message) = reply else { return None };
-        let mut link = Link {
+        let mut link = NetDevice {
             index: message.header.index,
             is_up: message.header.flags.contains(LinkFlags::Up),
-            ..Link::default()
+            ..NetDevice::default()
         };
         let leaves = message.attributes.iter().any(|a| matches!(a, LinkAttribute::LinkNetNsId(_)));
         for attribute in message.attributes {
@@ -104,7 +104,7 @@ pub(super) fn set_port_options(port: u32, options: Vec<InfoBridgePort>) -> io::R
 }
 
 /// Switches IPv6 on for a link, and gives it an address that is usable at once.
-pub(super) fn add_link_local(link: &Link, address: Ipv6Addr) -> io::Result<bool> {
+pub(super) fn add_link_local(link: &NetDevice, address: Ipv6Addr) -> io::Result<bool> {
     set_sysctl(&format!("ipv6/conf/{}/accept_ra", link.name), "0")?;
     set_sysctl(&format!("ipv6/conf/{}/disable_ipv6", link.name), "0")?;
     let mut message = AddressMessage::default();

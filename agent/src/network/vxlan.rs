@@ -18,7 +18,7 @@ use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 use proto::assignment::NodeNetwork;
 use proto::id::ClusterId;
 
-use super::routes::{self, Link, add, request};
+use super::routes::{self, NetDevice, add, request};
 
 pub(super) const UDP_PORT: u16 = 4789;
 /// IP, UDP, VXLAN and the inner Ethernet header.
@@ -52,7 +52,7 @@ pub(super) struct Vxlan {
 
 impl Vxlan {
     /// Creates the device unless it is there, and makes it a working port of the bridge that sends from `local`.
-    pub(super) fn open(cluster: ClusterId, bridge: &Link, local: Ipv4Addr) -> io::Result<Vxlan> {
+    pub(super) fn open(cluster: ClusterId, bridge: &NetDevice, local: Ipv4Addr) -> io::Result<Vxlan> {
         let name = device_name(cluster);
         let link = |options| {
             let mut link = LinkMessage::default();

@@ -25,7 +25,7 @@ use super::{
 use async_trait::async_trait;
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, Docker};
-use failure::Thing;
+use failure::Object;
 use futures_util::stream::BoxStream;
 use proto::assignment::NodeNetwork;
 use proto::needs::Permission;
@@ -164,7 +164,7 @@ impl DockerRuntime {
     async fn call<T, F, A>(
         &self,
         call: &'static str,
-        thing: Thing<'_>,
+        thing: Object<'_>,
         limit: Duration,
         ask: F,
     ) -> Result<T, RuntimeError>
@@ -188,7 +188,7 @@ impl DockerRuntime {
     }
 
     /// Converts a bollard error, and drops the cached client if Docker is unreachable.
-    fn failed(&self, call: &'static str, thing: Thing<'_>, error: Error) -> RuntimeError {
+    fn failed(&self, call: &'static str, thing: Object<'_>, error: Error) -> RuntimeError {
         let meant = failure::classify(self.endpoint(), call, thing, error);
         if matches!(meant, RuntimeError::Unreachable { .. }) {
             *self.shared.client.lock().unwrap_or_else(PoisonError::into_inner) = None;

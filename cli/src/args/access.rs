@@ -39,7 +39,7 @@ pub enum Joining {
 
 /// What an operator may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Role {
+pub enum OperatorRole {
     /// Everything.
     Admin,
     /// Change and see projects.
@@ -61,7 +61,7 @@ pub struct TokenCreateArgs {
     pub expires: Duration,
     /// An operator's role: admin, deployer or viewer [default: viewer]
     #[arg(long, value_enum, hide_possible_values = true)]
-    pub role: Option<Role>,
+    pub role: Option<OperatorRole>,
     /// The only project a deployer or viewer sees [default: all]
     #[arg(long, short, value_name = "NAME")]
     pub project: Option<String>,

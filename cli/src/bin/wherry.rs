@@ -17,26 +17,26 @@ fn main() -> ExitCode {
     };
     let words = words.into_iter();
     match role {
-        Some(Role::Orchestrator) => orchestrator::program::main(words),
-        Some(Role::Agent) => agent::program::main(words),
-        Some(Role::Dataplane) => agent::dataplane::program::main(words),
-        Some(Role::Ctl) | None => cli::main(words),
+        Some(Program::Orchestrator) => orchestrator::program::main(words),
+        Some(Program::Agent) => agent::program::main(words),
+        Some(Program::Dataplane) => agent::dataplane::program::main(words),
+        Some(Program::Ctl) | None => cli::main(words),
     }
 }
 
-enum Role {
+enum Program {
     Ctl,
     Orchestrator,
     Agent,
     Dataplane,
 }
 
-fn role(name: &str) -> Option<Role> {
+fn role(name: &str) -> Option<Program> {
     match name {
-        "ctl" => Some(Role::Ctl),
-        "orchestrator" => Some(Role::Orchestrator),
-        "agent" => Some(Role::Agent),
-        "dataplane" => Some(Role::Dataplane),
+        "ctl" => Some(Program::Ctl),
+        "orchestrator" => Some(Program::Orchestrator),
+        "agent" => Some(Program::Agent),
+        "dataplane" => Some(Program::Dataplane),
         _ => None,
     }
 }

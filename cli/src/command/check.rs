@@ -8,7 +8,7 @@ use std::fmt::Write;
 
 use crate::args::{CheckArgs, Format, ManifestArgs};
 use crate::exit::{Exit, Failure};
-use crate::manifest::{self, CheckReport, Disk, KeyReport, Verdict};
+use crate::manifest::{self, CheckReport, Disk, KeyReport, Support};
 use crate::manifest_loader;
 use crate::name::plural;
 use crate::output::json::{to_json, to_yaml};
@@ -64,7 +64,7 @@ pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
     };
     let checked = manifest::check(&manifest_loader::options(session, &manifest)?, &Disk);
     let shown: Vec<&KeyReport> =
-        checked.keys.iter().filter(|key| !args.quiet || key.verdict != Verdict::Honoured).collect();
+        checked.keys.iter().filter(|key| !args.quiet || key.verdict != Support::Honoured).collect();
     let text = match args.output.format {
         Format::Json => to_json(&report(&checked, &shown)),
         Format::Yaml => to_yaml(&report(&checked, &shown)),
@@ -92,9 +92,9 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport]) -> Report<'c> {
         kind: "KeyList",
         project: checked.project.as_ref().map(|name| name.as_str()),
         applyable: checked.is_applyable(),
-        honoured: checked.count(Verdict::Honoured),
-        translated: checked.count(Verdict::Translated),
-        refused: checked.count(Verdict::Refused),
+        honoured: checked.count(Support::Honoured),
+        translated: checked.count(Support::Translated),
+        refused: checked.count(Support::Refused),
         items: shown.iter().map(item).collect(),
         remarks: checked.remarks.iter().map(remark).collect(),
     }
@@ -104,14 +104,14 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport]) -> Report<'c> {
 fn lines(checked: &CheckReport, shown: &[&KeyReport]) -> String {
     let places: Vec<String> = shown.iter().map(|key| place(key)).collect();
     let width = places.iter().map(|place| place.chars().count()).max().unwrap_or(0);
-    let verdicts = [Verdict::Honoured, Verdict::Translated, Verdict::Refused];
+    let verdicts = [Support::Honoured, Support::Translated, Support::Refused];
     let [honoured, translated, refused] = verdicts.map(|v| paint(style_of(v), &format!("{:10}", v.as_str())));
     let mut text = String::with_capacity(shown.len() * (width + 64));
     for (key, place) in shown.iter().zip(&places) {
         let verdict = match key.verdict {
-            Verdict::Honoured => &honoured,
-            Verdict::Translated => &translated,
-            Verdict::Refused => &refused,
+            Support::Honoured => &honoured,
+            Support::Translated => &translated,
+            Support::Refused => &refused,
         };
         let _ = match key.path.as_str() {
             "" => writeln!(text, "{place:width$}  {}", paint(style_of(key.verdict), key.verdict.as_str())),
@@ -137,17 +137,17 @@ fn place(key: &KeyReport) -> String {
     }
 }
 
-fn style_of(verdict: Verdict) -> Style {
+fn style_of(verdict: Support) -> Style {
     match verdict {
-        Verdict::Honoured => GOOD,
-        Verdict::Translated => MOVING,
-        Verdict::Refused => BAD,
+        Support::Honoured => GOOD,
+        Support::Translated => MOVING,
+        Support::Refused => BAD,
     }
 }
 
 fn summary(checked: &CheckReport) -> String {
     let keys = checked.keys.len();
-    let counted = [Verdict::Honoured, Verdict::Translated, Verdict::Refused].map(|v| (checked.count(v), v));
+    let counted = [Support::Honoured, Support::Translated, Support::Refused].map(|v| (checked.count(v), v));
     let parts: Vec<String> =
         counted.iter().filter(|(n, _)| *n > 0).map(|(n, v)| format!("{n} {}", v.as_str())).collect();
     let name = checked.project.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();

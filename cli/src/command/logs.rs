@@ -78,8 +78,8 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
 }
 
 /// Reports missing logs. That is an error, unless the container has simply not started yet.
-fn conclude(session: &mut Session, missing: Vec<Problem>) -> Result<Exit, Failure> {
-    let (failures, notes): (Vec<Problem>, Vec<Problem>) = missing.into_iter().partition(|problem| problem.is_failure);
+fn conclude(session: &mut Session, missing: Vec<LogGap>) -> Result<Exit, Failure> {
+    let (failures, notes): (Vec<LogGap>, Vec<LogGap>) = missing.into_iter().partition(|problem| problem.is_failure);
     notes.iter().for_each(|note| note.say(&mut session.terminal));
     let Some((first, more)) = failures.split_first() else { return Ok(Exit::Done) };
     let ctl = session.ctl();
@@ -117,7 +117,7 @@ fn containers(targets: &[v1::LogTarget], snapshot: &v1::Snapshot) -> usize {
 
 /// Why some output is missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem {
+pub struct LogGap {
     source: String,
     text: String,
     is_failure: bool,
@@ -125,14 +125,14 @@ pub struct Problem {
 
 // === impl Problem ===
 
-impl Problem {
-    fn of(lines: &v1::LogLines) -> Option<Problem> {
+impl LogGap {
+    fn of(lines: &v1::LogLines) -> Option<LogGap> {
         let text = match (lines.problem.as_str(), lines.source.as_str()) {
             ("", _) => return None,
             (problem, "") => problem.to_owned(),
             (problem, source) => format!("{source}: {problem}"),
         };
-        Some(Problem { source: lines.source.clone(), text, is_failure: lines.failure })
+        Some(LogGap { source: lines.source.clone(), text, is_failure: lines.failure })
     }
 
     pub fn say(&self, terminal: &mut Terminal) {
@@ -166,7 +166,7 @@ impl Printer {
     }
 
     /// Prints the complete lines and returns any problems reported with them.
-    pub fn print(&mut self, terminal: &mut Terminal, all: &[v1::LogLines]) -> Result<Vec<Problem>, Failure> {
+    pub fn print(&mut self, terminal: &mut Terminal, all: &[v1::LogLines]) -> Result<Vec<LogGap>, Failure> {
         let mut text = String::new();
         for lines in all.iter().filter(|lines| lines.problem.is_empty()) {
             let prefix = self.prefix(lines);
@@ -177,7 +177,7 @@ impl Printer {
         if !text.is_empty() {
             terminal.print(&text)?;
         }
-        Ok(all.iter().filter_map(Problem::of).collect())
+        Ok(all.iter().filter_map(LogGap::of).collect())
     }
 
     /// Flushes partial lines.

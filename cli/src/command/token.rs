@@ -3,7 +3,7 @@
 use proto::v1;
 use serde::Serialize;
 
-use crate::args::{Format, Joining, Output, Role, TokenCreateArgs};
+use crate::args::{Format, Joining, OperatorRole, Output, TokenCreateArgs};
 use crate::exit::{Exit, Failure};
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::style::{DIM, paint};
@@ -17,9 +17,9 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
             return Err(Failure::usage("only operators have a role; leave --role out"));
         }
         (Joining::Agent | Joining::Server, None) => "",
-        (Joining::Operator, None | Some(Role::Viewer)) => "viewer",
-        (Joining::Operator, Some(Role::Deployer)) => "deployer",
-        (Joining::Operator, Some(Role::Admin)) => "admin",
+        (Joining::Operator, None | Some(OperatorRole::Viewer)) => "viewer",
+        (Joining::Operator, Some(OperatorRole::Deployer)) => "deployer",
+        (Joining::Operator, Some(OperatorRole::Admin)) => "admin",
     };
     let kind = match args.kind {
         Joining::Agent => "agent",

@@ -168,6 +168,9 @@ mod tests {
         let early = tokio::time::timeout(Duration::from_millis(300), &mut waiting).await;
         assert!(early.is_err(), "a node that is down is not ready");
         snapshots.send_modify(|snapshot| snapshot.nodes[0].state = "ready".into());
+        let early = tokio::time::timeout(Duration::from_millis(300), &mut waiting).await;
+        assert!(early.is_err(), "nor is one that has not reached Docker");
+        snapshots.send_modify(|snapshot| snapshot.nodes[0].info.get_or_insert_default().engine_version = "20".into());
         waiting.await.expect("ready now");
     }
 

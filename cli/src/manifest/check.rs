@@ -23,7 +23,7 @@ const SECTIONS: [&str; 5] = ["services", "volumes", "networks", "configs", "secr
 
 /// How Wherry treats a manifest key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub enum Support {
     /// The key works as in Compose.
     Honoured,
     /// The key works differently or has no effect; a notice explains.
@@ -32,12 +32,12 @@ pub enum Verdict {
     Refused,
 }
 
-impl Verdict {
+impl Support {
     pub fn as_str(self) -> &'static str {
         match self {
-            Verdict::Honoured => "honoured",
-            Verdict::Translated => "translated",
-            Verdict::Refused => "refused",
+            Support::Honoured => "honoured",
+            Support::Translated => "translated",
+            Support::Refused => "refused",
         }
     }
 }
@@ -57,7 +57,7 @@ pub struct KeyReport {
     pub path: String,
     /// Line 0 means the file as a whole.
     pub at: Position,
-    pub verdict: Verdict,
+    pub verdict: Support,
     pub said: Vec<KeyVerdict>,
 }
 
@@ -88,13 +88,13 @@ impl Rest {
 
 impl CheckReport {
     /// The number of keys with this verdict.
-    pub fn count(&self, verdict: Verdict) -> usize {
+    pub fn count(&self, verdict: Support) -> usize {
         self.keys.iter().filter(|key| key.verdict == verdict).count()
     }
 
     /// Whether `ctl apply` would send the manifest to the server.
     pub fn is_applyable(&self) -> bool {
-        self.count(Verdict::Refused) == 0
+        self.count(Support::Refused) == 0
     }
 }
 
@@ -126,7 +126,7 @@ fn wrong_all_over(cx: Context<'_>, assembled: Option<Assembled>, lowered: Option
     let keys = problems.into_iter().map(|p| KeyReport {
         path: String::new(),
         at: Position { file: p.path.into(), line: p.line, col: p.col },
-        verdict: Verdict::Refused,
+        verdict: Support::Refused,
         said: vec![KeyVerdict { text: p.message, hint: p.hint }],
     });
     let (project, judged) = Rest::of(assembled, lowered);
@@ -201,7 +201,7 @@ impl FileIndex {
 struct Row {
     place: Place,
     path: String,
-    verdict: Verdict,
+    verdict: Support,
     said: Vec<KeyVerdict>,
 }
 
@@ -211,7 +211,7 @@ struct Bench {
     /// One row per recorded key, sorted by position and path.
     rows: Vec<Row>,
     /// Messages that match no row, by position and path.
-    others: BTreeMap<(Place, String), (Verdict, Vec<KeyVerdict>)>,
+    others: BTreeMap<(Place, String), (Support, Vec<KeyVerdict>)>,
     /// Sorted (path hash, row index) pairs. A path has several rows if it occurs in several files.
     named: Vec<(u64, usize)>,
     hasher: RandomState,
@@ -222,7 +222,7 @@ struct Bench {
 
 impl Bench {
     fn new(files: FileIndex, record: Vec<(String, Mark)>, key_places: KeyPlaces) -> Bench {
-        let row = |(path, at)| Row { place: files.place(at), path, verdict: Verdict::Honoured, said: Vec::new() };
+        let row = |(path, at)| Row { place: files.place(at), path, verdict: Support::Honoured, said: Vec::new() };
         let mut rows: Vec<Row> = record.into_iter().map(row).collect();
         rows.sort_by(|a, b| (a.place, &a.path).cmp(&(b.place, &b.path)));
         rows.dedup_by(|a, b| (a.place, &a.path) == (b.place, &b.path));
@@ -241,7 +241,7 @@ impl Bench {
         let place = self.files.place(at);
         match self.rows.binary_search_by(|row| (row.place, &row.path).cmp(&(place, &path))) {
             Ok(index) => self.rows[index].said = said,
-            Err(_) => _ = self.others.insert((place, path), (Verdict::Honoured, said)),
+            Err(_) => _ = self.others.insert((place, path), (Support::Honoured, said)),
         }
     }
 
@@ -287,14 +287,14 @@ impl Bench {
         let keys = if is_part && problem.line > 0 { self.about(place, &said.text) } else { Vec::new() };
         if keys.is_empty() {
             let key_places = self.key_places.at(place).first().cloned().unwrap_or_default();
-            let (verdict, all) = self.others.entry((place, key_places)).or_insert((Verdict::Refused, Vec::new()));
-            *verdict = Verdict::Refused;
+            let (verdict, all) = self.others.entry((place, key_places)).or_insert((Support::Refused, Vec::new()));
+            *verdict = Support::Refused;
             all.push(said);
             return;
         }
         for key in keys {
             let row = &mut self.rows[key];
-            row.verdict = Verdict::Refused;
+            row.verdict = Support::Refused;
             row.said.push(said.clone());
         }
     }
@@ -306,7 +306,7 @@ impl Bench {
         for key in &keys {
             let row = &mut self.rows[*key];
             if notice.translates {
-                row.verdict = row.verdict.max(Verdict::Translated);
+                row.verdict = row.verdict.max(Support::Translated);
             }
             row.said.push(KeyVerdict { text: notice.text.clone(), hint: None });
         }

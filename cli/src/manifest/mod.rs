@@ -35,7 +35,7 @@ use proto::spec::{BlobKind, ProjectSpec};
 use zeroize::Zeroizing;
 
 pub use canonical::{Config, Document, config};
-pub use check::{CheckReport, KeyReport, KeyVerdict, Verdict, check};
+pub use check::{CheckReport, KeyReport, KeyVerdict, Support, check};
 pub use files::{Disk, ENV_FILES_VARIABLE, chosen};
 pub use problem::{Notice, Position, Problem};
 pub use spans::Spans;

@@ -14,7 +14,7 @@ use super::authenticator::Authenticator;
 use super::refusals::Refusals;
 use super::{Caller, delegation, rights};
 use crate::engine::model::{Asker, AuditNote};
-use crate::listener::Peer;
+use crate::listener::TlsPeer;
 use crate::pki::peer_cert::{self, PeerCert};
 use crate::raft::Requester;
 
@@ -33,7 +33,7 @@ pub struct CallContext {
 }
 
 fn origin(extensions: &Extensions) -> String {
-    if let Some(peer) = extensions.get::<Arc<Peer>>() {
+    if let Some(peer) = extensions.get::<Arc<TlsPeer>>() {
         return peer.address.to_string();
     }
     match extensions.get::<UdsConnectInfo>().and_then(|info| info.peer_cred) {
@@ -54,7 +54,7 @@ impl CallContext {
         refusals: &Refusals,
         request: &http::Request<B>,
     ) -> Result<CallContext, Status> {
-        let leaf = request.extensions().get::<Arc<Peer>>().and_then(|peer| peer.certificate.as_ref());
+        let leaf = request.extensions().get::<Arc<TlsPeer>>().and_then(|peer| peer.certificate.as_ref());
         let certificate = match leaf.filter(|_| !authenticator.local) {
             None => None,
             Some(leaf) => Some(peer_cert::read(leaf).map(Arc::new).ok_or_else(|| {

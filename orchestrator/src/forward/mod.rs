@@ -247,7 +247,7 @@ mod tests {
     use crate::engine::command::Enrolling;
     use crate::engine::model::{Grant, Ranges, Token};
     use crate::engine::{Command, STATE_VERSION, Stamped, State, apply};
-    use crate::listener::Peer;
+    use crate::listener::TlsPeer;
     use crate::pki::authority::Authority;
     use crate::pki::sealer::Sealer;
     use crate::raft::{Clock, SystemClock};
@@ -310,7 +310,7 @@ mod tests {
                 let mut request = Request::new(Body::empty());
                 *request.uri_mut() = path.parse().expect("a path");
                 let (address, certificate) = (([192, 0, 2, 7], 40_001).into(), Some(certificate.clone()));
-                request.extensions_mut().insert(Arc::new(Peer { address, certificate }));
+                request.extensions_mut().insert(Arc::new(TlsPeer { address, certificate }));
                 let answer = tokio::spawn(door.call(request));
                 tokio::time::sleep(LEADER_WITHIN / 2).await;
                 states.send_replace(later);

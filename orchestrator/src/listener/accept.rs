@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use super::conn::{Conn, ConnectionSlot, Peer};
+use super::conn::{Conn, ConnectionSlot, TlsPeer};
 use super::connection_table::{CloseSignal, ConnectionTable};
 
 /// Initial and maximum backoff after `accept` fails.
@@ -173,7 +173,7 @@ async fn greet(
         return None;
     }
     let _ = sockopt::set_socket_linger(socket, None);
-    Some(Conn::new(stream, Peer { address, certificate }, slot, ended))
+    Some(Conn::new(stream, TlsPeer { address, certificate }, slot, ended))
 }
 
 /// Drains the socket so that the peer can read the TLS alert; closing with unread data would send RST instead.

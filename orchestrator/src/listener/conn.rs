@@ -21,7 +21,7 @@ use super::guard::Ticket;
 const HEARD_PART: u32 = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peer {
+pub struct TlsPeer {
     pub address: SocketAddr,
     /// The verified leaf certificate in DER; `None` for an anonymous peer.
     pub certificate: Option<Vec<u8>>,
@@ -38,7 +38,7 @@ pub(super) struct ConnectionSlot {
 #[derive(Debug)]
 pub struct Conn {
     stream: TlsStream<TcpStream>,
-    peer: Arc<Peer>,
+    peer: Arc<TlsPeer>,
     ended: Option<CloseSignal>,
     noted: Option<Instant>,
     slot: ConnectionSlot,
@@ -69,13 +69,13 @@ impl Drop for ConnectionSlot {
 // === impl Conn ===
 
 impl Conn {
-    pub(super) fn new(stream: TlsStream<TcpStream>, peer: Peer, slot: ConnectionSlot, ended: CloseSignal) -> Conn {
+    pub(super) fn new(stream: TlsStream<TcpStream>, peer: TlsPeer, slot: ConnectionSlot, ended: CloseSignal) -> Conn {
         let noted = peer.certificate.is_none().then(Instant::now);
         Conn { stream, peer: Arc::new(peer), ended: Some(ended), noted, slot }
     }
 
     #[must_use]
-    pub fn peer(&self) -> &Arc<Peer> {
+    pub fn peer(&self) -> &Arc<TlsPeer> {
         &self.peer
     }
 
@@ -105,7 +105,7 @@ impl Conn {
 }
 
 impl Connected for Conn {
-    type ConnectInfo = Arc<Peer>;
+    type ConnectInfo = Arc<TlsPeer>;
 
     fn connect_info(&self) -> Self::ConnectInfo {
         self.peer.clone()

@@ -30,7 +30,7 @@ pub(super) struct ConnectionTable {
 
 /// Read-only access to a listener's counters.
 #[derive(Debug, Clone)]
-pub struct Meter(Arc<ConnectionTable>);
+pub struct ListenerMeter(Arc<ConnectionTable>);
 
 #[derive(Debug)]
 struct TableState {
@@ -180,9 +180,9 @@ impl ConnectionTable {
 
 // === impl Meter ===
 
-impl Meter {
-    pub(super) fn new(table: Arc<ConnectionTable>) -> Meter {
-        Meter(table)
+impl ListenerMeter {
+    pub(super) fn new(table: Arc<ConnectionTable>) -> ListenerMeter {
+        ListenerMeter(table)
     }
 
     #[must_use]

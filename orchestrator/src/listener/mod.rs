@@ -40,9 +40,9 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-pub use conn::{Conn, Peer};
+pub use conn::{Conn, TlsPeer};
 use connection_table::ConnectionTable;
-pub use connection_table::Meter;
+pub use connection_table::ListenerMeter;
 pub use guard::{Limit, Open};
 pub use limits::Limits;
 pub use meter::Counts;
@@ -100,8 +100,8 @@ impl Listener {
 
     /// A handle to the counters that stays valid after the listener is dropped.
     #[must_use]
-    pub fn meter(&self) -> Meter {
-        Meter::new(self.table.clone())
+    pub fn meter(&self) -> ListenerMeter {
+        ListenerMeter::new(self.table.clone())
     }
 
     /// Spawns the accept loop, which runs until `stop` or until the stream is dropped. The stream never yields `Err`.

@@ -81,7 +81,7 @@ impl Leaf {
 /// A listener whose server sends back what it gets, and first who it takes the peer for.
 struct Door {
     address: SocketAddr,
-    meter: Meter,
+    meter: ListenerMeter,
     stop: CancellationToken,
     tls: watch::Sender<Arc<ServerConfig>>,
 }

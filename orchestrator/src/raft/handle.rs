@@ -69,12 +69,12 @@ pub(super) struct Inner {
     pub(super) holding: AtomicBool,
     pub(super) answers: Answers,
     pub(super) door: PeerDoor,
-    pub(super) open: Mutex<Option<Open>>,
+    pub(super) open: Mutex<Option<OpenResources>>,
 }
 
 /// The tasks and files that `shutdown` closes.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct OpenResources {
     pub(super) proposer: JoinHandle<()>,
     pub(super) passing: JoinHandle<()>,
     pub(super) leadership: JoinHandle<()>,

@@ -13,7 +13,7 @@ use super::command_forwarding::CommandForwarder;
 use super::data_dir::DataDir;
 use super::error::RaftError;
 use super::fault::Fault;
-use super::handle::{Inner, Open, RaftHandle, is_alone};
+use super::handle::{Inner, OpenResources, RaftHandle, is_alone};
 use super::inbox::Inbox;
 use super::last_contact::{Answers, LastContact};
 use super::leadership::{self, Leadership};
@@ -136,7 +136,7 @@ impl RaftHandle {
             lease: options.timing.lease(),
         };
         let elections = pre_vote::follow(raft.clone(), options.transport.clone(), store.reach(), heard, options.timing);
-        let open = Open {
+        let open = OpenResources {
             pre_vote: tokio::spawn(elections),
             proposer: tokio::spawn(proposer.run()),
             passing: tokio::spawn(pass.run()),

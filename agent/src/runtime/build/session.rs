@@ -35,7 +35,7 @@ type Packets = ReceiverStream<Result<Packet, Status>>;
 
 /// The trees that a build may ask for, by name.
 #[derive(Debug)]
-pub struct Files(pub BTreeMap<String, Arc<Tree>>);
+pub struct FileService(pub BTreeMap<String, Arc<Tree>>);
 
 /// The build's secrets, by id.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub struct SshAgents(pub BTreeMap<String, PathBuf>);
 // === impl Files ===
 
 #[tonic::async_trait]
-impl FileSync for Files {
+impl FileSync for FileService {
     type DiffCopyStream = Packets;
 
     async fn diff_copy(&self, request: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {

@@ -4,7 +4,7 @@
 
 use super::files::Tree;
 use super::progress::Progress;
-use super::session::{Files, SecretStore, SshAgents};
+use super::session::{FileService, SecretStore, SshAgents};
 use super::{BuildError, BuildLine, Recipe, frontend};
 use crate::runtime::RuntimeError;
 use crate::runtime::docker::DockerRuntime;
@@ -126,7 +126,7 @@ async fn open_session(runtime: &DockerRuntime, spec: &BuildSpec, id: &str) -> Re
     runtime.upgraded("/session", &headers).await.map_err(without_buildkit(runtime))
 }
 
-async fn serve(stream: UnixStream, files: Files, spec: BuildSpec, ended: CancellationToken) {
+async fn serve(stream: UnixStream, files: FileService, spec: BuildSpec, ended: CancellationToken) {
     // BuildKit closes a session that does not answer gRPC health checks.
     let (_, health) = tonic_health::server::health_reporter();
     let served = Server::builder()
@@ -157,7 +157,7 @@ async fn control(runtime: &DockerRuntime) -> Result<ControlClient<Channel>, Buil
 }
 
 /// The files that the build may ask for.
-fn trees(spec: &BuildSpec, recipe: Option<Recipe>, texts: Vec<(String, String)>) -> Files {
+fn trees(spec: &BuildSpec, recipe: Option<Recipe>, texts: Vec<(String, String)>) -> FileService {
     let mut trees = BTreeMap::new();
     if let BuildContext::Directory(root) = &spec.context {
         let texts = texts.into_iter().map(|(path, text)| (path, text.into_bytes())).collect();
@@ -173,7 +173,7 @@ fn trees(spec: &BuildSpec, recipe: Option<Recipe>, texts: Vec<(String, String)>)
         let texts = ignore.into_iter().chain([(recipe.name, recipe.text.into_bytes())]).collect();
         trees.insert(DOCKERFILE.to_owned(), Arc::new(Tree { root: None, texts }));
     }
-    Files(trees)
+    FileService(trees)
 }
 
 /// Prefixes an additional context's name, so that it cannot clash with `context` or `dockerfile`.

@@ -3,7 +3,7 @@
 use super::super::translate::seen::{self, Inspected, LabelError, Listed};
 use super::super::translate::{self, Facts};
 use super::super::{Container, ContainerState, CreateRequest, Created, Identity, RuntimeError};
-use super::failure::Thing;
+use super::failure::Object;
 use super::{DockerRuntime, gone_is_fine, plain};
 use bollard::errors::Error;
 use bollard::models::ContainerCreateBody;
@@ -80,7 +80,7 @@ impl DockerRuntime {
         let options = CreateContainerOptions { name: Some(request.name.clone()), platform };
         let limit = self.deadlines().make;
         let made = self
-            .call(CREATE, Thing::Image(reference), limit, |docker| async move {
+            .call(CREATE, Object::Image(reference), limit, |docker| async move {
                 docker.create_container(Some(options), body).await
             })
             .await?;
@@ -104,7 +104,7 @@ impl DockerRuntime {
     }
 
     async fn features(&self) -> Result<BTreeSet<String>, RuntimeError> {
-        let version = self.client().await.map_err(|e| self.failed(CREATE, Thing::Engine, e))?.client_version();
+        let version = self.client().await.map_err(|e| self.failed(CREATE, Object::Engine, e))?.client_version();
         let api_version = format!("{}.{}", version.major_version, version.minor_version);
         Ok(translate::abilities::features(&self.shared.allowed, &api_version))
     }
@@ -117,7 +117,7 @@ impl DockerRuntime {
     }
 
     pub(super) async fn start_container(&self, id: &str) -> Result<(), RuntimeError> {
-        self.call(START, Thing::Container(id), self.deadlines().make, |docker| async move {
+        self.call(START, Object::Container(id), self.deadlines().make, |docker| async move {
             docker.start_container(id, None::<StartContainerOptions>).await
         })
         .await
@@ -145,7 +145,7 @@ impl DockerRuntime {
     async fn signal(&self, id: &str, signal: &str) -> Result<(), RuntimeError> {
         let options = KillContainerOptions { signal: signal.to_owned() };
         let sent = self
-            .call(STOP, Thing::Container(id), self.deadlines().make, |docker| async move {
+            .call(STOP, Object::Container(id), self.deadlines().make, |docker| async move {
                 docker.kill_container(id, Some(options)).await
             })
             .await;
@@ -159,10 +159,10 @@ impl DockerRuntime {
     async fn ended(&self, id: &str) -> Result<(), RuntimeError> {
         loop {
             let options = WaitContainerOptions { condition: "not-running".to_owned() };
-            let docker = self.client().await.map_err(|e| self.failed(STOP, Thing::Container(id), e))?;
+            let docker = self.client().await.map_err(|e| self.failed(STOP, Object::Container(id), e))?;
             match docker.wait_container(id, Some(options)).next().await {
                 Some(Ok(_) | Err(Error::DockerContainerWaitError { .. })) => return Ok(()),
-                Some(Err(error)) => return gone_is_fine(Err(self.failed(STOP, Thing::Container(id), error))),
+                Some(Err(error)) => return gone_is_fine(Err(self.failed(STOP, Object::Container(id), error))),
                 None => tokio::time::sleep(POLL).await,
             }
         }
@@ -178,7 +178,7 @@ impl DockerRuntime {
         loop {
             let options = RemoveContainerOptions { v, force: false, link: false };
             let removed = self
-                .call(REMOVE, Thing::Container(id), limit, |docker| async move {
+                .call(REMOVE, Object::Container(id), limit, |docker| async move {
                     docker.remove_container(id, Some(options)).await
                 })
                 .await;
@@ -194,7 +194,7 @@ impl DockerRuntime {
 
     pub(super) async fn rename_container(&self, id: &str, name: &str) -> Result<(), RuntimeError> {
         let options = RenameContainerOptions { name: name.to_owned() };
-        self.call(RENAME, Thing::Container(id), self.deadlines().make, |docker| async move {
+        self.call(RENAME, Object::Container(id), self.deadlines().make, |docker| async move {
             docker.rename_container(id, options).await
         })
         .await
@@ -210,7 +210,7 @@ impl DockerRuntime {
 
     /// Inspects a container, falling back to lenient parsing if bollard cannot decode the response.
     pub(super) async fn look_at(&self, id: &str, limit: Duration) -> Result<Inspected, RuntimeError> {
-        let thing = Thing::Container(id);
+        let thing = Object::Container(id);
         let typed = self
             .call(INSPECT, thing, limit, |docker| async move {
                 docker.inspect_container(id, None::<InspectContainerOptions>).await
@@ -255,13 +255,13 @@ impl DockerRuntime {
         let options = ListContainersOptions { all: true, filters: Some(filters), ..ListContainersOptions::default() };
         let limit = self.deadlines().look;
         let typed = self
-            .call(LIST, Thing::Engine, limit, |docker| async move { docker.list_containers(Some(options)).await })
+            .call(LIST, Object::Engine, limit, |docker| async move { docker.list_containers(Some(options)).await })
             .await;
         match typed {
             Ok(full) => Ok(full.into_iter().map(Listed::from).collect()),
             Err(RuntimeError::Nonsense { .. }) => {
                 let path = format!("/containers/json?{query}");
-                self.call(LIST, Thing::Engine, limit, |_| plain::get(self.socket_path(), &path)).await
+                self.call(LIST, Object::Engine, limit, |_| plain::get(self.socket_path(), &path)).await
             }
             Err(other) => Err(other),
         }

@@ -5,7 +5,7 @@
 
 use super::super::RuntimeError;
 use super::DockerRuntime;
-use super::failure::Thing;
+use super::failure::Object;
 use crate::runtime::translate::seen::Inspected;
 use crate::runtime::translate::when;
 use bollard::models::EventMessage;
@@ -70,7 +70,7 @@ impl DockerRuntime {
             until: moment(Wall(ended.0 + TOLD_WITHIN_MS)),
             filters: Some(filters),
         };
-        self.call(EVENTS, Thing::Container(id), limit, |docker| async move {
+        self.call(EVENTS, Object::Container(id), limit, |docker| async move {
             let mut events = docker.events(Some(options)).boxed();
             while let Some(event) = events.next().await {
                 match event? {

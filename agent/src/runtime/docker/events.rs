@@ -6,7 +6,7 @@
 use super::super::{Hint, Identity, RuntimeError};
 use super::DockerRuntime;
 use super::containers::our_labels;
-use super::failure::Thing;
+use super::failure::Object;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use futures_util::StreamExt;
@@ -43,7 +43,7 @@ impl DockerRuntime {
         // Ping first, so that an unreachable Docker is an error instead of an empty stream.
         let limit = self.deadlines().look;
         let docker = self
-            .call(EVENTS, Thing::Engine, limit, |docker| async move { docker.ping().await.map(|_| docker) })
+            .call(EVENTS, Object::Engine, limit, |docker| async move { docker.ping().await.map(|_| docker) })
             .await?;
         let (sender, receiver) = mpsc::channel(BACKLOG);
         tokio::spawn(read(self.clone(), docker, options, sender));
@@ -63,7 +63,7 @@ async fn read(
             next = events.next() => next,
             () = sender.closed() => return,
         };
-        let failed = |error| runtime.failed(EVENTS, Thing::Engine, error);
+        let failed = |error| runtime.failed(EVENTS, Object::Engine, error);
         let hint = match next {
             None => return,
             Some(Ok(message)) => match hint(message) {

@@ -5,7 +5,7 @@
 //! This continues even if the caller is cancelled, so no process leaks.
 
 use super::super::{ExecOutcome, RuntimeError};
-use super::failure::{Thing, one_line};
+use super::failure::{Object, one_line};
 use super::{DockerRuntime, process, within};
 use bollard::container::LogOutput;
 use bollard::errors::Error;
@@ -80,7 +80,7 @@ impl DockerRuntime {
     async fn exec_made(&self, container_id: &str, command: ExecConfig) -> Result<String, RuntimeError> {
         let limit = self.deadlines().look;
         let made = self
-            .call(EXEC, Thing::Container(container_id), limit, |docker| async move {
+            .call(EXEC, Object::Container(container_id), limit, |docker| async move {
                 docker.create_exec(container_id, command).await
             })
             .await?;
@@ -90,7 +90,7 @@ impl DockerRuntime {
     async fn exec_started(&self, exec: &str) -> Result<Output, RuntimeError> {
         let limit = self.deadlines().look;
         let started = self
-            .call(EXEC, Thing::Exec(exec), limit, |docker| async move {
+            .call(EXEC, Object::Exec(exec), limit, |docker| async move {
                 docker.start_exec(exec, None::<StartExecOptions>).await
             })
             .await?;
@@ -133,7 +133,7 @@ impl DockerRuntime {
 
     async fn exec_looked_at(&self, exec: &str) -> Result<ExecInspectResponse, RuntimeError> {
         let limit = self.deadlines().look;
-        self.call(EXEC, Thing::Exec(exec), limit, |docker| async move { docker.inspect_exec(exec).await }).await
+        self.call(EXEC, Object::Exec(exec), limit, |docker| async move { docker.inspect_exec(exec).await }).await
     }
 
     /// Kills the exec, even if it starts late, until Docker reports it ended. Returns the code if it exited on its own.

@@ -11,7 +11,7 @@ const CAUSE_MAX: usize = 300;
 
 /// The object that a Docker call operates on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Thing<'a> {
+pub enum Object<'a> {
     Engine,
     /// A container by id or name.
     Container(&'a str),
@@ -22,33 +22,33 @@ pub enum Thing<'a> {
     Exec(&'a str),
 }
 
-impl Thing<'_> {
+impl Object<'_> {
     /// Whether a 404 message refers to this object, and not to one that it depends on.
     fn is_meant_by(self, words: &str) -> bool {
         let words = words.to_lowercase();
         match self {
-            Thing::Engine => false,
-            Thing::Container(_) => words.contains("no such container"),
-            Thing::Image(_) => words.contains("no such image"),
-            Thing::Network(name) => {
+            Object::Engine => false,
+            Object::Container(_) => words.contains("no such container"),
+            Object::Image(_) => words.contains("no such image"),
+            Object::Network(name) => {
                 words.contains("no such network")
                     || words.contains(&format!("network {} not found", name.to_lowercase()))
             }
-            Thing::Volume(_) => words.contains("no such volume"),
-            Thing::Exec(_) => words.contains("no such exec instance"),
+            Object::Volume(_) => words.contains("no such volume"),
+            Object::Exec(_) => words.contains("no such exec instance"),
         }
     }
 }
 
-impl std::fmt::Display for Thing<'_> {
+impl std::fmt::Display for Object<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Thing::Engine => write!(f, "the engine"),
-            Thing::Container(id) => write!(f, "container `{}`", short_id(id)),
-            Thing::Image(reference) => write!(f, "image `{reference}`"),
-            Thing::Network(name) => write!(f, "network `{name}`"),
-            Thing::Volume(name) => write!(f, "volume `{name}`"),
-            Thing::Exec(id) => write!(f, "exec `{}`", short_id(id)),
+            Object::Engine => write!(f, "the engine"),
+            Object::Container(id) => write!(f, "container `{}`", short_id(id)),
+            Object::Image(reference) => write!(f, "image `{reference}`"),
+            Object::Network(name) => write!(f, "network `{name}`"),
+            Object::Volume(name) => write!(f, "volume `{name}`"),
+            Object::Exec(id) => write!(f, "exec `{}`", short_id(id)),
         }
     }
 }
@@ -58,7 +58,7 @@ fn short_id(id: &str) -> &str {
     if id.len() == 64 && id.bytes().all(|b| b.is_ascii_hexdigit()) { &id[..12] } else { id }
 }
 
-pub fn classify(endpoint: &str, call: &'static str, thing: Thing<'_>, error: Error) -> RuntimeError {
+pub fn classify(endpoint: &str, call: &'static str, thing: Object<'_>, error: Error) -> RuntimeError {
     let unreachable = |cause: String| RuntimeError::Unreachable { endpoint: endpoint.to_owned(), cause };
     match error {
         Error::DockerResponseServerError { status_code, message } => refusal(call, thing, status_code, &message),
@@ -119,7 +119,7 @@ fn remedy(message: &str) -> &'static str {
     ""
 }
 
-fn refusal(call: &'static str, thing: Thing<'_>, status: u16, message: &str) -> RuntimeError {
+fn refusal(call: &'static str, thing: Object<'_>, status: u16, message: &str) -> RuntimeError {
     let cause = format!("{}{}", one_line(message), remedy(message));
     if status == 404 && thing.is_meant_by(message) {
         return RuntimeError::NotFound { what: thing.to_string() };
@@ -131,7 +131,7 @@ fn refusal(call: &'static str, thing: Thing<'_>, status: u16, message: &str) -> 
 }
 
 /// If the error is a conflict, names the resource that is already in use.
-fn taken(status: u16, message: &str, thing: Thing<'_>) -> Option<String> {
+fn taken(status: u16, message: &str, thing: Object<'_>) -> Option<String> {
     let words = message.to_lowercase();
     let has = |part: &str| words.contains(part);
     if has("port is already allocated") || has("bind: address already in use") {
@@ -185,14 +185,14 @@ pub fn pull_cause(words: &str) -> String {
 mod tests {
     use super::*;
 
-    fn meaning(thing: Thing<'_>, status_code: u16, message: &str) -> String {
+    fn meaning(thing: Object<'_>, status_code: u16, message: &str) -> String {
         let error = Error::DockerResponseServerError { status_code, message: message.to_owned() };
         classify("sock", "start a container", thing, error).to_string()
     }
 
     #[test]
     fn refusals() {
-        let c = Thing::Container("web");
+        let c = Object::Container("web");
         for (thing, status, words, expect) in [
             (c, 404, "No such container: web", "container `web` does not exist"),
             (c, 404, "network abc not found", "the Docker Engine refused `start a container`: network abc not found"),
@@ -205,9 +205,9 @@ mod tests {
                 "the Docker Engine refused `start a container`: could not select device driver \"\" with capabilities: [[gpu]]; \
                  the node has no such devices, or Docker does not know them: install their vendor's container toolkit there",
             ),
-            (Thing::Image("a:1"), 404, "No such image: a:1", "image `a:1` does not exist"),
-            (Thing::Network("n"), 404, "network n not found", "network `n` does not exist"),
-            (Thing::Volume("v"), 404, "get v: no such volume", "volume `v` does not exist"),
+            (Object::Image("a:1"), 404, "No such image: a:1", "image `a:1` does not exist"),
+            (Object::Network("n"), 404, "network n not found", "network `n` does not exist"),
+            (Object::Volume("v"), 404, "get v: no such volume", "volume `v` does not exist"),
             (
                 c,
                 500,
@@ -222,18 +222,18 @@ mod tests {
             ),
             (c, 403, "Address already in use", "the address is taken: Address already in use"),
             (
-                Thing::Network("n"),
+                Object::Network("n"),
                 403,
                 "Pool overlaps with other one on this address space",
                 "the subnet is taken: Pool overlaps with other one on this address space",
             ),
             (
-                Thing::Image("a"),
+                Object::Image("a"),
                 409,
                 "Conflict. The container name \"/x\" is already in use by container \"y\".",
                 "the container name is taken: Conflict. The container name \"/x\" is already in use by container \"y\".",
             ),
-            (Thing::Volume("v"), 409, "volume is in use", "volume `v` is taken: volume is in use"),
+            (Object::Volume("v"), 409, "volume is in use", "volume `v` is taken: volume is in use"),
         ] {
             assert_eq!(meaning(thing, status, words), expect);
         }
@@ -246,11 +246,11 @@ mod tests {
             Error::APIVersionParseError {},
             Error::IOError { err: std::io::Error::other("bytes remaining on stream") },
         ] {
-            let meant = classify("sock", "list", Thing::Container("web"), error);
+            let meant = classify("sock", "list", Object::Container("web"), error);
             assert!(matches!(meant, RuntimeError::Nonsense { .. }), "{meant:?}");
         }
         let cut = Error::IOError { err: std::io::Error::other("connection reset") };
-        let meant = classify("sock", "list", Thing::Container("web"), cut);
+        let meant = classify("sock", "list", Object::Container("web"), cut);
         assert!(matches!(meant, RuntimeError::Unreachable { .. }), "{meant:?}");
     }
 
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn ids_are_shown_short() {
         let id = "0123456789abcdef".repeat(4);
-        assert_eq!(Thing::Container(&id).to_string(), "container `0123456789ab`");
-        assert_eq!(Thing::Container("shop-web-1").to_string(), "container `shop-web-1`");
+        assert_eq!(Object::Container(&id).to_string(), "container `0123456789ab`");
+        assert_eq!(Object::Container("shop-web-1").to_string(), "container `shop-web-1`");
     }
 }

@@ -3,7 +3,7 @@
 use super::super::translate::{self, abilities, image};
 use super::super::{EngineInfo, ImageInfo, RuntimeError};
 use super::DockerRuntime;
-use super::failure::{Thing, pull_cause};
+use super::failure::{Object, pull_cause};
 use bollard::models::ImageInspect;
 use bollard::query_parameters::{CreateImageOptions, ListImagesOptions, RemoveImageOptions, TagImageOptions};
 use futures_util::StreamExt;
@@ -23,7 +23,7 @@ impl DockerRuntime {
     pub(super) async fn engine_info(&self) -> Result<EngineInfo, RuntimeError> {
         let limit = self.deadlines().look;
         let both = |docker: bollard::Docker| async move { Ok((docker.version().await?, docker.info().await?)) };
-        let (version, info) = self.call(INFO, Thing::Engine, limit, both).await?;
+        let (version, info) = self.call(INFO, Object::Engine, limit, both).await?;
         let cpus = info.ncpu.and_then(|n| u64::try_from(n).ok()).unwrap_or(0);
         self.shared.cpus.store(cpus, Ordering::Relaxed);
         let api_version = version.api_version.unwrap_or_default();
@@ -52,13 +52,13 @@ impl DockerRuntime {
 
     async fn image_inspected(&self, reference: &str) -> Result<ImageInspect, RuntimeError> {
         let limit = self.deadlines().look;
-        self.call(IMAGE, Thing::Image(reference), limit, |docker| async move { docker.inspect_image(reference).await })
+        self.call(IMAGE, Object::Image(reference), limit, |docker| async move { docker.inspect_image(reference).await })
             .await
     }
 
     pub(super) async fn all_images(&self) -> Result<BTreeSet<String>, RuntimeError> {
         let limit = self.deadlines().look;
-        let listed = self.call(LIST, Thing::Engine, limit, |docker| async move {
+        let listed = self.call(LIST, Object::Engine, limit, |docker| async move {
             docker.list_images(None::<ListImagesOptions>).await
         });
         Ok(listed.await?.into_iter().map(|image| image.id).collect())
@@ -73,14 +73,14 @@ impl DockerRuntime {
     pub(super) async fn remove_unused_image(&self, id: &str) -> Result<(), RuntimeError> {
         let options = RemoveImageOptions { force: false, noprune: false, ..RemoveImageOptions::default() };
         let limit = self.deadlines().remove;
-        let removed = self.call(REMOVE, Thing::Image(id), limit, |docker| async move {
+        let removed = self.call(REMOVE, Object::Image(id), limit, |docker| async move {
             docker.remove_image(id, Some(options), None).await
         });
         super::gone_is_fine(removed.await.map(drop))
     }
 
     pub(super) async fn digest_in_registry(&self, reference: &str) -> Result<String, RuntimeError> {
-        let (thing, limit) = (Thing::Image(reference), self.deadlines().registry);
+        let (thing, limit) = (Object::Image(reference), self.deadlines().registry);
         let asked = self
             .call(REGISTRY, thing, limit, |docker| async move { docker.inspect_registry_image(reference, None).await });
         let missing = || RuntimeError::NotFound { what: format!("the digest of `{reference}`") };
@@ -94,7 +94,7 @@ impl DockerRuntime {
         let (repository, tag) = image::split_reference(name);
         let options = TagImageOptions { repo: Some(repository.to_owned()), tag: Some(tag.to_owned()) };
         let limit = self.deadlines().look;
-        self.call(NAME, Thing::Image(reference), limit, |docker| async move {
+        self.call(NAME, Object::Image(reference), limit, |docker| async move {
             docker.tag_image(reference, Some(options)).await
         })
         .await
@@ -133,7 +133,7 @@ impl DockerRuntime {
             platform: platform.unwrap_or_default().to_owned(),
             ..CreateImageOptions::default()
         };
-        let thing = Thing::Image(reference);
+        let thing = Object::Image(reference);
         let docker = self.call(PULL, thing, self.deadlines().look, |docker| async move { Ok(docker) }).await?;
         let mut progress = docker.create_image(Some(options), None, None);
         let silence = self.deadlines().pull_silence;

@@ -2,7 +2,7 @@
 
 use super::super::translate::when;
 use super::super::{LogChunk, LogQuery, RuntimeError};
-use super::failure::Thing;
+use super::failure::Object;
 use super::{DockerRuntime, deadline};
 use bollard::container::LogOutput;
 use bollard::errors::Error;
@@ -24,7 +24,7 @@ impl DockerRuntime {
         let limit = self.deadlines().look;
         // Inspect first, so that a missing container is an error instead of an empty stream.
         self.look_at(id, limit).await?;
-        let docker = self.call(LOGS, Thing::Container(id), limit, |docker| async move { Ok(docker) }).await?;
+        let docker = self.call(LOGS, Object::Container(id), limit, |docker| async move { Ok(docker) }).await?;
         let reader = Reader {
             chunks: docker.logs(id, Some(options(query))).boxed(),
             runtime: self.clone(),
@@ -72,7 +72,7 @@ impl Reader {
                 // The container was removed, so nothing is left to read.
                 Ok(Some(Err(_))) if self.again.is_some() => return None,
                 Ok(Some(Err(error))) => {
-                    return Some((Err(self.runtime.failed(LOGS, Thing::Container(&self.id), error)), None));
+                    return Some((Err(self.runtime.failed(LOGS, Object::Container(&self.id), error)), None));
                 }
                 Ok(Some(Ok(output))) => {
                     let chunk = chunk(&output);

@@ -2,7 +2,7 @@
 
 use super::super::translate::{self, BRIDGE_NAME_OPTION, WantedVolume};
 use super::super::{CreateRequest, Identity, RuntimeError};
-use super::failure::Thing;
+use super::failure::Object;
 use super::{DockerRuntime, gone_is_fine};
 use bollard::models::{
     EndpointIpamConfig, EndpointResource, EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest,
@@ -66,7 +66,7 @@ impl DockerRuntime {
         let limit = self.deadlines().make;
         for id in attached.keys() {
             let request = NetworkDisconnectRequest { container: id.clone(), force: Some(true) };
-            let left = self.call(NETWORK, Thing::Container(id), limit, |docker| {
+            let left = self.call(NETWORK, Object::Container(id), limit, |docker| {
                 let name = name.clone();
                 async move { docker.disconnect_network(&name, request).await }
             });
@@ -80,7 +80,7 @@ impl DockerRuntime {
             let ipam_config = Some(EndpointIpamConfig { ipv4_address, ..EndpointIpamConfig::default() });
             let endpoint_config = Some(EndpointSettings { ipam_config, ..EndpointSettings::default() });
             let request = NetworkConnectRequest { container: id.clone(), endpoint_config };
-            let joined = self.call(NETWORK, Thing::Container(id), limit, |docker| {
+            let joined = self.call(NETWORK, Object::Container(id), limit, |docker| {
                 let name = name.clone();
                 async move { docker.connect_network(&name, request).await }
             });
@@ -93,7 +93,7 @@ impl DockerRuntime {
         let name = identity.network_name();
         let body = translate::network_body(identity, network);
         let made = self
-            .call(NETWORK, Thing::Network(&name), self.deadlines().make, |docker| async move {
+            .call(NETWORK, Object::Network(&name), self.deadlines().make, |docker| async move {
                 docker.create_network(body).await
             })
             .await;
@@ -110,7 +110,7 @@ impl DockerRuntime {
 
     async fn network(&self, name: &str) -> Result<NetworkInspect, RuntimeError> {
         let limit = self.deadlines().look;
-        self.call(NETWORK, Thing::Network(name), limit, |docker| async move {
+        self.call(NETWORK, Object::Network(name), limit, |docker| async move {
             docker.inspect_network(name, None::<InspectNetworkOptions>).await
         })
         .await
@@ -119,7 +119,7 @@ impl DockerRuntime {
     pub(super) async fn network_gone(&self, name: &str) -> Result<(), RuntimeError> {
         let limit = self.deadlines().remove;
         gone_is_fine(
-            self.call(REMOVE_NETWORK, Thing::Network(name), limit, |docker| async move {
+            self.call(REMOVE_NETWORK, Object::Network(name), limit, |docker| async move {
                 docker.remove_network(name).await
             })
             .await,
@@ -136,7 +136,7 @@ impl DockerRuntime {
         let name = wanted.name.as_str();
         let limit = self.deadlines().look;
         let found = self
-            .call(VOLUME, Thing::Volume(name), limit, |docker| async move { docker.inspect_volume(name).await })
+            .call(VOLUME, Object::Volume(name), limit, |docker| async move { docker.inspect_volume(name).await })
             .await;
         match found {
             Ok(_) if wanted.external => return Ok(None),
@@ -155,7 +155,7 @@ impl DockerRuntime {
         }
         let body = translate::volume_body(&request.identity, &request.assignment, wanted);
         let limit = self.deadlines().make;
-        self.call(VOLUME, Thing::Volume(name), limit, |docker| async move { docker.create_volume(body).await })
+        self.call(VOLUME, Object::Volume(name), limit, |docker| async move { docker.create_volume(body).await })
             .await
             .map(|_| None)
     }
@@ -170,7 +170,7 @@ impl DockerRuntime {
         // Creating is idempotent: Docker returns an existing volume unchanged, whatever its labels.
         let body = translate::slot_volume_body(request, path, name);
         let limit = self.deadlines().make;
-        self.call(VOLUME, Thing::Volume(name), limit, |docker| async move { docker.create_volume(body).await })
+        self.call(VOLUME, Object::Volume(name), limit, |docker| async move { docker.create_volume(body).await })
             .await
             .map(|_| ())
     }
@@ -195,7 +195,7 @@ impl DockerRuntime {
     pub(super) async fn volume_gone(&self, name: &str) -> Result<(), RuntimeError> {
         let limit = self.deadlines().remove;
         gone_is_fine(
-            self.call(REMOVE_VOLUME, Thing::Volume(name), limit, |docker| async move {
+            self.call(REMOVE_VOLUME, Object::Volume(name), limit, |docker| async move {
                 docker.remove_volume(name, None::<RemoveVolumeOptions>).await
             })
             .await,

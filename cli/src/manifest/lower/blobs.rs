@@ -13,7 +13,7 @@ use super::super::project::host_path;
 use super::super::tree::{Mark, Value, shorten};
 use super::super::{Blob, ReadError, kind_word};
 use super::context::{Context, Field, Fields};
-use super::model::{Origin, Origins, Service};
+use super::model::{ContentSource, Origins, Service};
 use super::volumes::{check_target, comparable};
 use super::{Declared, check_key, keys};
 
@@ -29,7 +29,7 @@ pub fn declared(cx: &mut Context<'_>, section: Option<&Field<'_>>, kind: BlobKin
     origins
 }
 
-fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(Origin, Mark)> {
+fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(ContentSource, Mark)> {
     let (wanted, not_yet) = match kind {
         BlobKind::Config => ("`file`, `content` or `environment`", keys::CONFIG),
         BlobKind::Secret => ("`file` or `environment`", keys::SECRET),
@@ -57,17 +57,17 @@ fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(Or
     let is_null = |f: &Field<'_>| f.node.value == Value::Null;
     if let Some(f) = keys.take("file") {
         is_said |= !is_null(&f);
-        found.extend(cx.filled_text(&f).map(|text| (Origin::File(text.to_owned()), f.node.at)));
+        found.extend(cx.filled_text(&f).map(|text| (ContentSource::File(text.to_owned()), f.node.at)));
     }
     if let Some(f) = keys.take("environment") {
         is_said |= !is_null(&f);
-        found.extend(cx.filled_text(&f).map(|text| (Origin::Variable(text.to_owned()), f.node.at)));
+        found.extend(cx.filled_text(&f).map(|text| (ContentSource::Variable(text.to_owned()), f.node.at)));
     }
     if kind == BlobKind::Config
         && let Some(f) = keys.take("content")
     {
         is_said |= !is_null(&f);
-        found.extend(cx.text(&f).map(|text| (Origin::Content(Zeroizing::new(text.to_owned())), f.node.at)));
+        found.extend(cx.text(&f).map(|text| (ContentSource::Content(Zeroizing::new(text.to_owned())), f.node.at)));
     }
     keys.finish(cx, not_yet);
     if found.len() > 1 || !is_said {
@@ -247,13 +247,13 @@ pub fn content(
     cx: &mut Context<'_>,
     kind: BlobKind,
     name: &str,
-    origin: &Origin,
+    origin: &ContentSource,
     at: Mark,
 ) -> Option<Zeroizing<Vec<u8>>> {
     let word = kind_word(kind);
     match origin {
-        Origin::Content(text) => Some(Zeroizing::new(text.as_bytes().to_vec())),
-        Origin::Variable(variable) => {
+        ContentSource::Content(text) => Some(Zeroizing::new(text.as_bytes().to_vec())),
+        ContentSource::Variable(variable) => {
             let value = cx.variable(at, variable).map(|v| Zeroizing::new(v.into_bytes()));
             if value.is_none() {
                 let message = format!("the {word} `{name}`: the variable `{}` is not set", shorten(variable));
@@ -261,7 +261,7 @@ pub fn content(
             }
             value
         }
-        Origin::File(written) => {
+        ContentSource::File(written) => {
             let path = match host_path(cx, at, written) {
                 Ok(path) => path,
                 Err(why) => {

@@ -26,10 +26,10 @@ pub struct Declared<'a> {
 }
 
 /// The content source of each config and secret, by kind and name.
-pub type Origins = BTreeMap<(BlobKind, String), (Origin, Mark)>;
+pub type Origins = BTreeMap<(BlobKind, String), (ContentSource, Mark)>;
 
 /// Where a config or secret gets its content.
-pub enum Origin {
+pub enum ContentSource {
     /// A file path, as written in the manifest.
     File(String),
     Content(Zeroizing<String>),
