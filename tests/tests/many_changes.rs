@@ -81,6 +81,8 @@ async fn any_server_makes_them_also_when_the_leader_goes() {
 
     let mut stream = Stream::open(council.control(follower)).await.expect("opens");
     stream.apply("shop").await;
+    // Changes on one stream are made in any order, so whatever needs another waits for its answer.
+    assert_eq!(stream.answer().await, "release 1");
     // By the name of its host: only the leader knows for sure whose that is.
     stream.label("alpha", "disk", "ssd").await;
     stream.label("alpha", "no key", "x").await;
@@ -89,9 +91,7 @@ async fn any_server_makes_them_also_when_the_leader_goes() {
     let service = Some(v1::ServiceKey { project: "shop".into(), service: "web".into() });
     let scale = v1::ScaleServiceRequest { request: stream.request(), service: service.clone(), replicas: 3 };
     stream.send(Change::ScaleService(scale.clone())).await;
-    for wanted in
-        ["release 1", "changed true", "InvalidArgument labels.no key", "NotFound", "InvalidArgument", "changed true"]
-    {
+    for wanted in ["changed true", "InvalidArgument labels.no key", "NotFound", "InvalidArgument", "changed true"] {
         assert_eq!(stream.answer().await, wanted);
     }
     // The same request, as after a stream that broke.
@@ -145,14 +145,15 @@ async fn each_is_judged_and_in_the_audit_by_itself() {
     stream.label("00000000000000a1", "disk", "ssd").await;
     assert_eq!(stream.answer().await, "release 1");
     assert_eq!([stream.answer().await, stream.answer().await], ["PermissionDenied", "PermissionDenied"]);
-    let told = until("the refusals are told", async || {
+    let mut told = until("the refusals are told", async || {
         let records = site.control().get_audit(v1::GetAuditRequest::default()).await.ok()?.into_inner().records;
         let dans = records.into_iter().filter(|record| record.who == "operator/dan" && record.call != "Enrol");
         let told: Vec<String> = dans.map(|r| format!("{} {} {}", r.call, r.project, r.outcome)).collect();
         (told.len() == 3).then_some(told)
     })
     .await;
-    assert_eq!(told, ["ApplyProject shop done", "ApplyProject blog refused", "LabelNode  refused"]);
+    told.sort();
+    assert_eq!(told, ["ApplyProject blog refused", "ApplyProject shop done", "LabelNode  refused"]);
 
     // Its right ends, and with it the stream.
     let asked = v1::RevokeIdentityRequest { kind: "operator".into(), name: "dan".into(), ..Default::default() };
