@@ -63,8 +63,11 @@ fn one_host(report: &Report) {
         namespace_of(&plain, name)
     });
     let _plain_servers = LoadServers::start(&plain_web);
+    // A client for each: connections to both addresses look alike to the task, and would compete for source ports.
+    let second = host.task("p-client-2");
     for meter in [THROUGHPUT, CONNECTIONS] {
-        for (how, to) in [("to a task's address", web.address), ("to a service address", vip)] {
+        for (how, client, to) in [("to a task's address", &client, web.address), ("to a service address", &second, vip)]
+        {
             compare(report, meter, (how, &client.net, to), ("a Docker network", &plain_client, [10, 254, 0, 2].into()));
         }
     }
@@ -86,7 +89,7 @@ fn one_host(report: &Report) {
 fn cluster(host: Host) -> (Host, Netns, LoadServers) {
     host.ctl(&["cluster", "init", "--listen", "127.0.0.1", "--dir", &host.path("")]).expect(0);
     let web = service("web", "exec sleep 9000", "    ports: ['80:80', '5201:5201']\n");
-    host.apply(&project("p", &[service("client", "exec sleep 9000", ""), web]));
+    host.apply(&project("p", &[service("client", "exec sleep 9000", "    scale: 2\n"), web]));
     let outside = Netns::empty();
     host.net.sh(&format!(
         "ip link add out up type veth peer name out netns {}; ip addr add 198.51.100.1/24 dev out",
