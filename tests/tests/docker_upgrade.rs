@@ -17,7 +17,11 @@ fn shop(dev: &Dev) -> (String, String) {
     for file in ["compose.yaml", "catalogue.json", "payment_key.txt"] {
         std::fs::copy(from.join(file), to.join(file)).unwrap_or_else(|e| panic!("{file}: {e}"));
     }
-    (project, to.join("compose.yaml").display().to_string())
+    // The default mode of secrets has changed since the first release, which replaces containers at the next apply.
+    let manifest = to.join("compose.yaml");
+    let text = std::fs::read_to_string(&manifest).expect("just copied");
+    std::fs::write(&manifest, text.replace("- payment_key", "- {source: payment_key, mode: 0444}")).expect("writable");
+    (project, manifest.display().to_string())
 }
 
 #[test]
