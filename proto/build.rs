@@ -10,12 +10,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/control.proto",
         "wherry/v1/identity.proto",
         "wherry/v1/server.proto",
+        "wherry/v1/tasks.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("wherry_v1.bin"), descriptors.encode_to_vec())?;
     // `src/unshown.rs` says what is shown of those that carry keys.
     let unshown = ["wherry.v1.EnrolResponse", "wherry.v1.FetchSealingKeyResponse"];
-    tonic_prost_build::configure().btree_map(".").skip_debug(unshown).compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .btree_map(".")
+        .bytes(".wherry.v1.StreamInput")
+        .bytes(".wherry.v1.StreamOutput")
+        .skip_debug(unshown)
+        .compile_fds(descriptors)?;
     Ok(())
 }

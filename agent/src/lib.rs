@@ -25,6 +25,7 @@ pub mod reporter;
 pub mod runtime;
 pub mod self_test;
 pub mod session;
+pub mod streams;
 pub mod watchdog;
 pub mod worker;
 

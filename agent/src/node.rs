@@ -29,6 +29,7 @@ use crate::runtime::ContainerRuntime;
 use crate::runtime::docker::DockerRuntime;
 use crate::self_test;
 use crate::session::{Door, Host, Link, ServerBlobs, Session, conditions as node_conditions};
+use crate::streams::Streams;
 use crate::worker::{self, Parts, View};
 
 /// Runs the agent until `stop`. Containers keep running afterwards.
@@ -106,6 +107,9 @@ async fn run_with(
     let own = OwnImages::of(&config.data_dir);
     rooms.spawn(images::garbage_collection::keep(own, Arc::clone(&runtime), link.clone(), node, stop.clone()));
     let logs = LogStreams::new(Arc::clone(&runtime), link.clone());
+    let (streams, requests) = tokio::sync::mpsc::unbounded_channel();
+    let served = Streams { runtime: Arc::clone(&runtime), link: link.clone(), sets: sets(), views: views() };
+    rooms.spawn(served.run(requests, stop.clone()));
     let session = Session {
         link,
         node,
@@ -119,6 +123,7 @@ async fn run_with(
         conditions: conditions_seen,
         view: view_seen,
         logs,
+        streams,
     };
     rooms.spawn(session.run(stop.clone()));
     if let Some(known) = known {

@@ -31,6 +31,7 @@ use crate::ledger::Ledger;
 use crate::log_streams::LogStreams;
 use crate::reporter::{Batch, Reporter};
 use crate::runtime::EngineInfo;
+use crate::streams::StreamRequest;
 use crate::worker::View;
 use intake::Intake;
 use pace::{Beat, Pace};
@@ -84,6 +85,8 @@ pub struct Session {
     /// The worker's published state.
     pub view: watch::Receiver<View>,
     pub logs: LogStreams,
+    /// Requests for `streams`.
+    pub streams: mpsc::UnboundedSender<StreamRequest>,
     pub advertised: Advertised,
     /// `HOST:PORT` of the servers. The route to them decides which of this host's addresses other nodes use.
     pub servers: Vec<String>,
@@ -377,6 +380,8 @@ impl<'a> Connection<'a> {
             Some(Message::OpenLog(open)) => self.session.logs.open(open, &self.session.view.borrow().containers),
             Some(Message::AskImages(asked)) => self.answer_images(asked),
             Some(Message::CloseLog(close)) => self.session.logs.close(close.stream),
+            Some(Message::OpenStream(open)) => _ = self.session.streams.send(StreamRequest::Open(open.stream)),
+            Some(Message::CloseStream(close)) => _ = self.session.streams.send(StreamRequest::Close(close.stream)),
             Some(Message::Servers(known)) => self.learn(known.addresses),
             Some(Message::JoinOffer(offer)) => {
                 if let Link::Host(host) = &self.session.link {

@@ -91,6 +91,7 @@ async fn begin() -> Test {
         advertised: Default::default(),
         servers: Vec::new(),
         logs: LogStreams::new(runtime, door.clone()),
+        streams: mpsc::unbounded_channel().0,
         link: door.clone(),
         node: NODE,
         labels: BTreeMap::new(),

@@ -9,6 +9,7 @@ mod manifest;
 mod options;
 mod query;
 mod service;
+mod task;
 
 use std::path::PathBuf;
 
@@ -23,6 +24,7 @@ pub use manifest::*;
 pub use options::*;
 pub use query::*;
 pub use service::*;
+pub use task::*;
 
 /// Runs a Compose file on a cluster of Docker hosts, or on this machine alone.
 #[derive(Debug, Parser)]
@@ -84,6 +86,14 @@ pub enum Command {
     Events(EventsArgs),
     /// Print what a service's containers write
     Logs(LogsArgs),
+    /// Run a command, or a shell, in a running container
+    Exec(ExecArgs),
+    /// Connect to the input and output of a container's own process
+    Attach(AttachArgs),
+    /// Copy files into or out of a container
+    Cp(CpArgs),
+    /// Reach a container's ports from this machine
+    PortForward(PortForwardArgs),
     /// Set how many containers a service has
     Scale(ScaleArgs),
     /// Follow, pause, resume or undo the update of a service
@@ -119,8 +129,6 @@ pub enum Command {
     Stop(IgnoredArgs),
     #[command(hide = true)]
     Rm(IgnoredArgs),
-    #[command(hide = true)]
-    Exec(IgnoredArgs),
     #[command(hide = true)]
     Inspect(IgnoredArgs),
     #[command(hide = true, alias = "start")]

@@ -4,7 +4,7 @@ use super::args::*;
 use clap::{CommandFactory, Parser};
 
 /// Every command whose help is shown, with the words that lead to it.
-const SHOWN: [&str; 43] = [
+const SHOWN: &[&str] = &[
     "",
     "dev",
     "dev down",
@@ -17,6 +17,10 @@ const SHOWN: [&str; 43] = [
     "why",
     "events",
     "logs",
+    "exec",
+    "attach",
+    "cp",
+    "port-forward",
     "scale",
     "delete",
     "rollout",
@@ -97,6 +101,10 @@ fn only_what_works_is_listed() {
         "why",
         "events",
         "logs",
+        "exec",
+        "attach",
+        "cp",
+        "port-forward",
         "scale",
         "rollout",
         "delete",

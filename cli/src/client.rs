@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
 use prost::Message;
 use proto::id::RequestId;
 use proto::peer::Remote;
@@ -19,7 +18,7 @@ use proto::v1::{self, control_client::ControlClient};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::context::Contexts;
@@ -27,6 +26,7 @@ use crate::context::Contexts;
 mod error;
 mod images;
 pub mod logs;
+pub mod streams;
 mod transport;
 
 pub use error::CallError;
@@ -67,13 +67,8 @@ impl Client {
                 _ => CallError::Unreachable { place: ClusterAddress::Socket(socket.to_owned()), cause: in_words(&e) },
             });
         }
-        let path = socket.to_owned();
-        let connector = tower::service_fn(move |_: tonic::codegen::http::Uri| {
-            let path = path.clone();
-            async move { UnixStream::connect(path).await.map(TokioIo::new) }
-        });
-        let channel = Endpoint::from_static("http://wherry.local").connect_with_connector_lazy(connector);
-        Ok(Client::on(Transport::Local(channel), ClusterAddress::Socket(socket.to_owned())))
+        let channel = transport::unix_channel(socket);
+        Ok(Client::on(Transport::Local(channel, socket.to_owned()), ClusterAddress::Socket(socket.to_owned())))
     }
 
     /// Connects to a local server if it has a ready node, or says why not. Uses a short timeout, as callers poll.

@@ -7,27 +7,41 @@ use std::io;
 
 /// ctl's exit codes. They are part of the interface: scripts rely on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
 pub enum Exit {
     /// Success. For commands that wait, the services are also running and healthy.
-    Done = 0,
+    Done,
     /// The request was rejected by ctl or the cluster, or it failed.
-    Refused = 1,
+    Refused,
     /// The command line is wrong.
-    Usage = 2,
+    Usage,
     /// No server answers.
-    Unreachable = 3,
+    Unreachable,
     /// Not finished in time, or its outcome is unknown. Doing it again is safe.
-    TimedOut = 4,
+    TimedOut,
     /// An update failed and the earlier version runs again.
-    RolledBack = 5,
+    RolledBack,
     /// Ctrl-C while waiting. The cluster still carries out the change.
-    Interrupted = 130,
+    Interrupted,
+    /// The exit code of a command in a container.
+    Command(u8),
 }
 
 impl Exit {
     pub fn code(self) -> u8 {
-        self as u8
+        match self {
+            Exit::Done => 0,
+            Exit::Refused => 1,
+            Exit::Usage => 2,
+            Exit::Unreachable => 3,
+            Exit::TimedOut => 4,
+            Exit::RolledBack => 5,
+            Exit::Interrupted => 130,
+            Exit::Command(code) => code,
+        }
+    }
+
+    pub fn of_command(code: i32) -> Exit {
+        if code == 0 { Exit::Done } else { Exit::Command(u8::try_from(code).unwrap_or(u8::MAX)) }
     }
 }
 

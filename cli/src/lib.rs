@@ -4,12 +4,14 @@
 //! `client` calls the API, `output/` formats, and `complete/` does tab completion. Only `dev/`, the one-node cluster,
 //! imports the server and the agent.
 
+mod archive;
 pub mod args;
 #[cfg(test)]
 mod args_tests;
 pub mod client;
 pub mod command;
 pub mod complete;
+mod console;
 pub mod context;
 pub mod dev;
 pub mod exit;
@@ -100,6 +102,10 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Why(args) => command::why::run(session, args).await,
         Command::Events(args) => command::events::run(session, args).await,
         Command::Logs(args) => command::logs::run(session, args).await,
+        Command::Exec(args) => Box::pin(command::exec::run(session, args)).await,
+        Command::Attach(args) => Box::pin(command::exec::attach(session, args)).await,
+        Command::Cp(args) => Box::pin(command::cp::run(session, args)).await,
+        Command::PortForward(args) => Box::pin(command::port_forward::run(session, args)).await,
         Command::Scale(args) => Box::pin(command::scale::run(session, args)).await,
         Command::Rollout(args) => Box::pin(command::rollout::run(session, args)).await,
         Command::Delete(args) => Box::pin(command::delete::run(session, args)).await,
@@ -142,7 +148,6 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Run(_) => Err(elsewhere("run", &["ctl apply"])),
         Command::Stop(_) => Err(elsewhere("stop", &["ctl scale SERVICE=0", "ctl delete service SERVICE"])),
         Command::Rm(_) => Err(elsewhere("rm", &["ctl delete service SERVICE", "ctl delete project PROJECT"])),
-        Command::Exec(_) => Err(elsewhere("exec", &["docker exec -it PROJECT-SERVICE-SLOT COMMAND"])),
         Command::Restart(_) => Err(elsewhere("restart", &["docker restart PROJECT-SERVICE-SLOT", "ctl apply"])),
         Command::Ls(_) => Err(elsewhere("ls", &["ctl get projects", "ctl ps"])),
         Command::Status(_) => Err(elsewhere("status", &["ctl ps", "ctl why SERVICE"])),

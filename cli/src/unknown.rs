@@ -11,9 +11,7 @@ use crate::args::Args;
 use crate::exit::Failure;
 
 /// Subcommands of `docker` and `docker compose`, each with what to run instead.
-const OF_DOCKER: [(&str, &[&str]); 16] = [
-    ("attach", &["ctl logs -f SERVICE"]),
-    ("cp", &["docker cp PROJECT-SERVICE-SLOT:PATH FILE"]),
+const OF_DOCKER: [(&str, &[&str]); 14] = [
     ("create", &["ctl apply"]),
     ("images", &["ctl ps -o wide"]),
     ("kill", &["docker kill PROJECT-SERVICE-SLOT"]),

@@ -1,6 +1,8 @@
-//! Routes log streams and image queries between the operator API and agent sessions, without depending on either.
+//! Routes streams, logs and image queries between the operator API and agent sessions, without depending on either.
 //!
 //! `dispatcher` registers sessions and delivers chunks; `api` opens streams. A slow reader applies backpressure.
+
+pub mod streams;
 
 use proto::id::{NodeId, SessionId};
 use proto::v1;
@@ -68,6 +70,7 @@ struct Tables {
     streams: BTreeMap<u64, (NodeId, mpsc::Sender<Pushed>)>,
     /// Nodes whose agents support image queries.
     know_images: BTreeSet<NodeId>,
+    node_streams: streams::StreamTable,
     questions: BTreeMap<u64, (NodeId, oneshot::Sender<Vec<v1::ImageAnswer>>)>,
 }
 
@@ -89,6 +92,7 @@ impl Switchboard {
         if tables.sessions.get(&node).is_some_and(|(s, _)| *s == session) {
             tables.sessions.remove(&node);
             tables.know_images.remove(&node);
+            tables.node_streams.unplug(node);
             tables.questions.retain(|_, (asked, _)| *asked != node);
             tables.streams.retain(|_, (asked, _)| *asked != node);
         }

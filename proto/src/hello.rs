@@ -45,6 +45,8 @@ pub enum HelloProblem {
 
 /// Feature flag: the agent answers image queries.
 pub const IMAGES: &str = "images";
+/// Feature flag: the agent serves the streams of `tasks.proto`.
+pub const STREAMS: &str = "streams";
 
 /// Builds this program's hello message.
 ///
@@ -56,7 +58,7 @@ pub fn hello(cluster: Option<ClusterId>, epoch: Epoch) -> v1::Hello {
         cluster: cluster.map(|id| id.to_string()).unwrap_or_default(),
         epoch: epoch.0,
         version: VERSION.to_owned(),
-        features: vec![IMAGES.to_owned()],
+        features: vec![IMAGES.to_owned(), STREAMS.to_owned()],
     }
 }
 

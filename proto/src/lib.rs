@@ -29,6 +29,7 @@ mod redacted;
 pub mod revision;
 pub mod spec;
 pub mod states;
+pub mod streams;
 pub mod task_state;
 
 /// Request metadata for `Control.GetSnapshot`: answer from the local State, even if stale, instead of the leader's.

@@ -72,6 +72,10 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
         "SteerRollout" => v1::SteerRolloutRequest { service, ..Default::default() }.encode_to_vec(),
         "GetHistory" => v1::GetHistoryRequest { service }.encode_to_vec(),
         "Why" => v1::WhyRequest { service, ..Default::default() }.encode_to_vec(),
+        "Exec" | "Attach" | "CopyIn" | "CopyOut" | "PortForward" => {
+            let open = v1::StreamOpen { service, ..Default::default() };
+            v1::StreamInput::from(proto::streams::Input::Open(open)).encode_to_vec()
+        }
         "Logs" => v1::LogsRequest { service, ..Default::default() }.encode_to_vec(),
         "GetSnapshot" | "WatchSnapshot" => {
             v1::GetSnapshotRequest { project: project.into(), ..Default::default() }.encode_to_vec()
@@ -136,7 +140,7 @@ async fn the_table_holds_over_the_wire() {
     let _ = writeln!(got, "\n{:64} 1   2   3   4   5   6   7   8   9", "");
     let cluster = agent.cluster().expect("a cluster");
     for row in TABLE {
-        let on_agents_port = row.call.contains("Agents");
+        let on_agents_port = row.call.contains(".Agent");
         let address = if on_agents_port { site.agents() } else { site.operators() };
         let mut cells = String::new();
         for (_, kept, project, node) in &callers {

@@ -3,12 +3,14 @@
 //! bollard's timeout covers only response headers, so every call gets our own deadline, which includes the body. Called
 //! by the worker, the prober, log streams, and by ctl for builds.
 
+mod access;
 mod build;
 mod containers;
 mod ends;
 mod events;
 mod exec;
 pub mod failure;
+mod hijack;
 mod images;
 mod logs;
 mod network;
@@ -221,6 +223,9 @@ fn gone_is_fine(result: Result<(), RuntimeError>) -> Result<(), RuntimeError> {
 
 #[async_trait]
 impl ContainerRuntime for DockerRuntime {
+    fn access(&self) -> Option<&dyn super::access::ContainerAccess> {
+        Some(self)
+    }
     async fn info(&self) -> Result<EngineInfo, RuntimeError> {
         self.engine_info().await
     }

@@ -3,6 +3,7 @@
 //! Makes no decisions. Called by the worker, the prober and log streams. An unparsable response is an error and never
 //! means that an object is gone.
 
+pub mod access;
 pub mod build;
 pub mod docker;
 pub mod fake;
@@ -182,6 +183,10 @@ pub enum RuntimeError {
 /// Container operations on one node. Every call has a timeout, which includes reading the response body.
 #[async_trait]
 pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
+    /// `None` if the containers are simulated.
+    fn access(&self) -> Option<&dyn access::ContainerAccess> {
+        None
+    }
     async fn info(&self) -> Result<EngineInfo, RuntimeError>;
     /// Makes the node's network (a bridge with that subnet and gateway) when it is absent; checks it when it is there.
     /// Returns the bridge's interface name.

@@ -147,8 +147,16 @@ impl Link {
         client(self.new_channel())
     }
 
+    /// A connection of its own for bulk data. A keepalive may queue behind that data, so it gets more time.
+    pub fn bulk_channel(&self) -> Channel {
+        self.channel_to(endpoint().keep_alive_timeout(Duration::from_secs(15)))
+    }
+
     fn new_channel(&self) -> Channel {
-        let endpoint = endpoint();
+        self.channel_to(endpoint())
+    }
+
+    fn channel_to(&self, endpoint: Endpoint) -> Channel {
         match self {
             Link::Unix(path) => {
                 let path = path.clone();

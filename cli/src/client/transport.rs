@@ -2,12 +2,14 @@
 //!
 //! Called by `client`, which interprets the responses.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
 use proto::peer::Remote;
 use proto::v1;
+use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
@@ -38,7 +40,7 @@ impl std::fmt::Display for ClusterAddress {
 #[derive(Debug, Clone)]
 pub(super) enum Transport {
     /// Over a socket of this host.
-    Local(Channel),
+    Local(Channel, PathBuf),
     /// Over TLS, authenticated with the context's certificate.
     Remote { remote: Arc<Remote>, name: String, contexts: Contexts },
 }
@@ -57,19 +59,23 @@ impl Transport {
     /// The channel for new calls.
     pub(super) fn channel(&self) -> Channel {
         match self {
-            Transport::Local(channel) => channel.clone(),
-            Transport::Remote { remote, .. } => remote.channel(
-                Endpoint::from_static("http://server.wherry")
-                    .http2_keep_alive_interval(KEEPALIVE)
-                    .keep_alive_timeout(KEEPALIVE),
-            ),
+            Transport::Local(channel, _) => channel.clone(),
+            Transport::Remote { remote, .. } => remote.channel(remote_endpoint()),
+        }
+    }
+
+    /// A connection of its own, for a stream whose reader may be slow.
+    pub(super) fn new_channel(&self) -> Channel {
+        match self {
+            Transport::Local(_, socket) => unix_channel(socket),
+            Transport::Remote { remote, .. } => remote.new_channel(remote_endpoint()),
         }
     }
 
     /// The failover counter that identifies the current server, and the number of known servers.
     pub(super) fn turn(&self) -> (u64, usize) {
         match self {
-            Transport::Local(_) => (0, 1),
+            Transport::Local(..) => (0, 1),
             Transport::Remote { remote, .. } => (remote.turn(), remote.addresses().len()),
         }
     }
@@ -94,10 +100,23 @@ impl Transport {
     /// A watch that fires when the client certificate changes. Take it before opening a stream.
     pub(super) fn shown(&self) -> Option<watch::Receiver<u64>> {
         match self {
-            Transport::Local(_) => None,
+            Transport::Local(..) => None,
             Transport::Remote { remote, .. } => Some(remote.shown_now()),
         }
     }
+}
+
+fn remote_endpoint() -> Endpoint {
+    Endpoint::from_static("http://server.wherry").http2_keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE)
+}
+
+pub(super) fn unix_channel(socket: &Path) -> Channel {
+    let path = socket.to_owned();
+    let connector = tower::service_fn(move |_: tonic::codegen::http::Uri| {
+        let path = path.clone();
+        async move { UnixStream::connect(path).await.map(TokioIo::new) }
+    });
+    Endpoint::from_static("http://wherry.local").connect_with_connector_lazy(connector)
 }
 
 /// Maps broken-connection errors to `Unavailable`, whichever code tonic gave them.

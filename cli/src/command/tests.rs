@@ -454,13 +454,9 @@ async fn a_server_that_does_not_answer_is_a_timeout() {
 #[tokio::test]
 async fn words_of_other_programs_lead_to_ours() {
     let mut world = World::new(running());
-    for (line, ours) in [
-        ("up -d", "ctl apply"),
-        ("down -v", "ctl delete"),
-        ("run -it x sh", "ctl apply"),
-        ("exec web sh", "docker exec"),
-        ("ls", "ctl get projects"),
-    ] {
+    for (line, ours) in
+        [("up -d", "ctl apply"), ("down -v", "ctl delete"), ("run -it x sh", "ctl apply"), ("ls", "ctl get projects")]
+    {
         assert_eq!(world.ctl(line).await, 2, "{line}");
         assert!(world.err.text().contains(ours), "{line}: {}", world.err.text());
     }

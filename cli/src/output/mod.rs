@@ -164,7 +164,7 @@ impl Write for Plain {
 }
 
 /// The terminal's columns and lines, falling back to `COLUMNS` and `LINES`, then to 80 by 24.
-fn window(stream: impl std::os::fd::AsFd) -> (usize, usize) {
+pub(crate) fn window(stream: impl std::os::fd::AsFd) -> (usize, usize) {
     let (columns, lines) =
         rustix::termios::tcgetwinsize(stream).map_or((0, 0), |size| (size.ws_col.into(), size.ws_row.into()));
     let said = |name: &str| std::env::var(name).ok().and_then(|value| value.parse().ok());

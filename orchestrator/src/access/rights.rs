@@ -88,7 +88,7 @@ macro_rules! calls {
 }
 
 // Columns: permission for server, agent, admin, deployer, viewer, anonymous; route; request type; targeted project.
-// PlanProject shares its request type with ApplyProject, and WatchSnapshot with GetSnapshot.
+// PlanProject shares its request type with ApplyProject, WatchSnapshot with GetSnapshot, all of Tasks with Exec.
 calls! {
     "wherry.v1.Enrolment" {
         Enrol                No  No  No  No  No  Yes Leader;
@@ -128,6 +128,16 @@ calls! {
         LabelNode            No  No  Yes No  No  No  Command      LabelNodeRequest        |_| Nothing;
         RemoveNode           No  No  Yes No  No  No  Leader       RemoveNodeRequest       |_| Nothing;
         MakeChanges          No  No  Yes Own No  No  Here;
+    }
+    "wherry.v1.Tasks" {
+        Exec                 No  No  Yes Own No  No  LeaderStream StreamOpen              |r| service(r.service.as_ref());
+        Attach               No  No  Yes Own No  No  LeaderStream;
+        CopyIn               No  No  Yes Own No  No  LeaderStream;
+        CopyOut              No  No  Yes Own No  No  LeaderStream;
+        PortForward          No  No  Yes Own No  No  LeaderStream;
+    }
+    "wherry.v1.AgentStreams" {
+        Serve                No  Own No  No  No  No  LeaderStream;
     }
     "wherry.v1.Servers" {
         Append               Yes No  No  No  No  No  Here;

@@ -19,6 +19,7 @@ mod rollout;
 mod rotation;
 mod servers;
 mod snapshot;
+mod streams;
 mod views;
 mod words;
 
@@ -56,6 +57,7 @@ pub struct Api {
     place: ServerSelf,
     trouble: Trouble,
     views: views::Views,
+    audited_forwards: streams::AuditedForwards,
     /// Forwards changes from a `MakeChanges` stream to the leader.
     forward: Forward,
     /// Cancelled on shutdown.
@@ -94,7 +96,21 @@ impl Api {
     pub fn new(raft: RaftHandle, place: ServerSelf, around: ApiContext) -> Api {
         let ApiContext { switchboard, sealer, authority, clock, trouble, forward, stop } = around;
         let (state, views) = (raft.state(), views::Views::default());
-        Api { raft, state, switchboard, sealer, authority, clock, place, trouble, views, forward, stop }
+        let audited_forwards = streams::AuditedForwards::default();
+        Api {
+            raft,
+            state,
+            audited_forwards,
+            switchboard,
+            sealer,
+            authority,
+            clock,
+            place,
+            trouble,
+            views,
+            forward,
+            stop,
+        }
     }
 
     async fn read_barrier(&self) -> Result<(), Status> {

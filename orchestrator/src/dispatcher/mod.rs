@@ -5,6 +5,7 @@
 pub mod delivery_state;
 mod session;
 pub mod sessions;
+mod streams;
 
 use proto::id::{BlobDigest, NodeId, SessionId};
 use proto::spec::{BlobKind, FileMount};

@@ -63,10 +63,14 @@ pub(super) async fn open(
     };
     let wants_token = hello.wants_join_token && *caller == Caller::Local;
     let knows_images = hello.hello.as_ref().is_some_and(|h| h.features.iter().any(|f| f == proto::hello::IMAGES));
+    let knows_streams = hello.hello.as_ref().is_some_and(|h| h.features.iter().any(|f| f == proto::hello::STREAMS));
     let node = greet(&door, caller, hello).await?;
     let (id, Line { fence, news }) = door.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
     door.switchboard.plug(node, id, sender.clone());
+    if knows_streams {
+        door.switchboard.knows_streams(node);
+    }
     if knows_images {
         door.switchboard.knows_images(node);
     }

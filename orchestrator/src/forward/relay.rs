@@ -20,7 +20,8 @@ use crate::engine::model::Asker;
 use crate::raft::Peers;
 
 /// Streams that a slow reader can stall. Each gets its own connection so that it blocks no other call.
-const LOGS: [&str; 2] = ["/wherry.v1.Control/Logs", "/wherry.v1.Agents/PushLog"];
+const BULK: [&str; 4] =
+    ["/wherry.v1.Tasks/", "/wherry.v1.AgentStreams/", "/wherry.v1.Control/Logs", "/wherry.v1.Agents/PushLog"];
 /// Bytes before a gRPC message: a flag and its length.
 const FRAME_BYTES: usize = 5;
 
@@ -92,8 +93,8 @@ pub(super) async fn pass(
     } else {
         BufferedRequest::of(request).await.map_err(|status| status.message().to_owned())?.for_another()
     };
-    let carries_logs = LOGS.contains(&request.uri().path());
-    let channel = if carries_logs { peers.one_stream(address)? } else { peers.calls(address)? };
+    let is_bulk = BULK.iter().any(|prefix| request.uri().path().starts_with(prefix));
+    let channel = if is_bulk { peers.one_stream(address)? } else { peers.calls(address)? };
     let response = sent(channel.clone(), request).await?;
     Ok(response.map(|inner| Body::new(RelayedStream { inner, is_over: false, _channel: channel })))
 }

@@ -3,10 +3,12 @@
 //! Operators and agents have ports of their own, so that the load of one does not delay the other.
 
 use proto::limits::{MESSAGE_MAX_BYTES, PEER_MESSAGE_MAX_BYTES};
+use proto::v1::agent_streams_server::AgentStreamsServer;
 use proto::v1::agents_server::AgentsServer;
 use proto::v1::control_server::ControlServer;
 use proto::v1::enrolment_server::EnrolmentServer;
 use proto::v1::servers_server::ServersServer;
+use proto::v1::tasks_server::TasksServer;
 use rustls::ServerConfig as TlsConfig;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -144,7 +146,12 @@ async fn api_routes(api: Api) -> Routes {
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .expect("the schema was compiled into this program");
-    Routes::new(health).add_service(reflection).add_service(control(api))
+    with_api(Routes::new(health).add_service(reflection), api)
+}
+
+fn with_api(routes: Routes, api: Api) -> Routes {
+    let tasks = TasksServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
+    routes.add_service(tasks).add_service(control(api))
 }
 
 fn control(api: Api) -> ControlServer<Api> {
@@ -156,14 +163,14 @@ fn cluster_routes(rooms: &Rooms) -> Routes {
     let servers = ServersServer::new(rooms.servers.clone())
         .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
         .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES);
-    agents_routes(rooms.dispatcher.clone()).add_service(servers).add_service(control(rooms.api.clone()))
+    with_api(agents_routes(rooms.dispatcher.clone()).add_service(servers), rooms.api.clone())
 }
 
 fn agents_routes(dispatcher: Dispatcher) -> Routes {
-    let agents = AgentsServer::new(dispatcher)
+    let agents = AgentsServer::new(dispatcher.clone())
         .max_decoding_message_size(MESSAGE_MAX_BYTES)
         .max_encoding_message_size(usize::MAX);
-    Routes::new(agents)
+    Routes::new(agents).add_service(AgentStreamsServer::new(dispatcher))
 }
 
 /// Serves the operator API on its unix socket.

@@ -16,7 +16,7 @@ use futures_util::stream::BoxStream;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-const EXEC: &str = "run a command in a container";
+pub(super) const EXEC: &str = "run a command in a container";
 /// Bytes of output kept, from its end.
 const OUTPUT_MAX: usize = 4096;
 /// Interval for polling the exit code while the output stream is open.
@@ -77,7 +77,7 @@ impl DockerRuntime {
         }
     }
 
-    async fn exec_made(&self, container_id: &str, command: ExecConfig) -> Result<String, RuntimeError> {
+    pub(super) async fn exec_made(&self, container_id: &str, command: ExecConfig) -> Result<String, RuntimeError> {
         let limit = self.deadlines().look;
         let made = self
             .call(EXEC, Object::Container(container_id), limit, |docker| async move {
@@ -131,13 +131,13 @@ impl DockerRuntime {
         Ok(code)
     }
 
-    async fn exec_looked_at(&self, exec: &str) -> Result<ExecInspectResponse, RuntimeError> {
+    pub(super) async fn exec_looked_at(&self, exec: &str) -> Result<ExecInspectResponse, RuntimeError> {
         let limit = self.deadlines().look;
         self.call(EXEC, Object::Exec(exec), limit, |docker| async move { docker.inspect_exec(exec).await }).await
     }
 
     /// Kills the exec, even if it starts late, until Docker reports it ended. Returns the code if it exited on its own.
-    async fn exec_killed(&self, exec: &str) -> Result<Option<i64>, RuntimeError> {
+    pub(super) async fn exec_killed(&self, exec: &str) -> Result<Option<i64>, RuntimeError> {
         within(EXEC, self.deadlines().look, async {
             let mut killed = false;
             loop {
@@ -171,7 +171,7 @@ fn outcome(exit_code: i64, output: String) -> Result<ExecOutcome, RuntimeError> 
 }
 
 /// The exit code, if the exec has finished. One that has not started is not running either, but has no code.
-fn ended(seen: &ExecInspectResponse) -> Option<i64> {
+pub(super) fn ended(seen: &ExecInspectResponse) -> Option<i64> {
     if seen.running == Some(true) { None } else { seen.exit_code }
 }
 

@@ -44,6 +44,14 @@ pub fn kill_exec(pid: i64, container_id: &str) -> bool {
     kill_process(leader, Signal::KILL).is_ok()
 }
 
+/// Signals an exec's process group, as a terminal would. Does nothing if `pid` is not in that container.
+pub fn signal_exec(pid: i64, container_id: &str, signal: Signal) {
+    let leader = i32::try_from(pid).ok().filter(|pid| *pid > 1).and_then(Pid::from_raw);
+    if let Some(leader) = leader.filter(|_| belongs_to(pid, container_id)) {
+        let _ = kill_process_group(leader, signal).or_else(|_| kill_process(leader, signal));
+    }
+}
+
 fn belongs_to(pid: i64, container_id: &str) -> bool {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
     container_id.len() == 64 && groups.contains(container_id)

@@ -1,0 +1,62 @@
+//! What a runtime offers for reaching into a container: processes with their standard streams, and files as tar.
+//!
+//! Opening has a deadline. What is opened lasts as long as its user wants. Called by `streams`.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use proto::v1::{ExecAction, TerminalSize};
+use std::io;
+use tokio::io::AsyncWrite;
+
+use super::RuntimeError;
+
+pub type ByteStream = BoxStream<'static, io::Result<Bytes>>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProcessOutput {
+    Stdout(Bytes),
+    Stderr(Bytes),
+}
+
+pub struct AttachedProcess {
+    pub stdin: Box<dyn AsyncWrite + Send + Unpin>,
+    pub output: BoxStream<'static, io::Result<ProcessOutput>>,
+    pub control: Box<dyn ProcessControl>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PathKind {
+    Missing,
+    File,
+    Directory,
+    /// A symbolic link, with the absolute path in the container that it finally leads to.
+    Link(String),
+}
+
+#[async_trait]
+pub trait ProcessControl: Send + Sync {
+    async fn resize(&self, size: TerminalSize) -> Result<(), RuntimeError>;
+    async fn signal(&self, number: i32) -> Result<(), RuntimeError>;
+    /// `None` while it runs.
+    async fn exit_code(&self) -> Result<Option<i32>, RuntimeError>;
+    /// Its user is gone: ends an exec, and leaves a container's own process alone.
+    async fn hang_up(&self) {}
+}
+
+#[async_trait]
+pub trait ContainerAccess: Send + Sync {
+    async fn spawn(&self, container: &str, command: &ExecAction) -> Result<AttachedProcess, RuntimeError>;
+    /// `terminal`: whether the container was created with one.
+    async fn attach(&self, container: &str, terminal: bool, stdin: bool) -> Result<AttachedProcess, RuntimeError>;
+    async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError>;
+    async fn read_archive(&self, container: &str, path: &str) -> Result<ByteStream, RuntimeError>;
+    /// Never replaces a directory by a file, or a file by a directory.
+    async fn write_archive(&self, container: &str, directory: &str, tar: ByteStream) -> Result<(), RuntimeError>;
+}
+
+impl std::fmt::Debug for AttachedProcess {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AttachedProcess").finish_non_exhaustive()
+    }
+}

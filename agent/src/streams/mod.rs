@@ -1,0 +1,181 @@
+//! Serves the streams that operators open into this node's containers.
+//!
+//! Each has its own connection to a server, with backpressure both ways. The server limits their number and has checked
+//! the rights. Only containers of assigned tasks can be reached.
+
+mod copy;
+mod port_forward;
+mod process;
+
+use proto::assignment::{Assignment, AssignmentSet};
+use proto::id::TaskId;
+use proto::streams::{Action, Input, Output};
+use proto::v1;
+use proto::v1::agent_streams_client::AgentStreamsClient;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::Streaming;
+
+use crate::runtime::access::ContainerAccess;
+use crate::runtime::{ContainerRuntime, RuntimeError};
+use crate::session::Link;
+use crate::worker::View;
+
+#[derive(Debug, Clone, Copy)]
+pub enum StreamRequest {
+    Open(u64),
+    Close(u64),
+}
+
+#[derive(Debug, Clone)]
+pub struct Streams {
+    pub runtime: Arc<dyn ContainerRuntime>,
+    pub link: Link,
+    pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
+    pub views: watch::Receiver<View>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum StreamError {
+    #[error("the stream was closed")]
+    Closed,
+    #[error("{0}")]
+    Problem(String),
+    /// A command could not be started; with the exit code that a shell would give.
+    #[error("{0}")]
+    NotStarted(String, i32),
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+struct Inputs(Streaming<v1::StreamInput>);
+
+struct Outputs {
+    sender: mpsc::Sender<v1::StreamOutput>,
+    close: CancellationToken,
+}
+
+/// The container that a stream leads into.
+struct StreamTarget<'a> {
+    access: &'a dyn ContainerAccess,
+    assignment: Assignment,
+    container: String,
+    /// Such as `shop/web.1`.
+    name: String,
+    pid: Option<i64>,
+}
+
+impl Streams {
+    /// Returns after `stop`, once the commands of open streams have been ended.
+    pub async fn run(self, mut requests: mpsc::UnboundedReceiver<StreamRequest>, stop: CancellationToken) {
+        let (tasks, mut open) = (TaskTracker::new(), BTreeMap::<u64, CancellationToken>::new());
+        while let Some(Some(request)) = stop.run_until_cancelled(requests.recv()).await {
+            open.retain(|_, close| !close.is_cancelled());
+            match request {
+                StreamRequest::Open(stream) => {
+                    let close = stop.child_token();
+                    open.insert(stream, close.clone());
+                    tasks.spawn(Box::pin(self.clone().serve(stream, close)));
+                }
+                StreamRequest::Close(stream) => open.remove(&stream).iter().for_each(CancellationToken::cancel),
+            }
+        }
+        tasks.close();
+        tasks.wait().await;
+    }
+
+    async fn serve(self, stream: u64, close: CancellationToken) -> Result<(), StreamError> {
+        let _done = close.clone().drop_guard();
+        let (sender, receiver) = mpsc::channel(2);
+        let outputs = Outputs { sender, close };
+        outputs.send(Output::Stream(stream)).await?;
+        let mut client = AgentStreamsClient::new(self.link.bulk_channel());
+        let call = async { client.serve(ReceiverStream::new(receiver)).await.map_err(|_| StreamError::Closed) };
+        let mut inputs = Inputs(outputs.while_open(call).await?.into_inner());
+        let Input::Open(open) = outputs.while_open(inputs.next()).await? else { return Err(StreamError::Closed) };
+        let (exit_code, problem) = match self.act(open, &mut inputs, &outputs).await {
+            Ok(exit_code) => (exit_code, String::new()),
+            Err(StreamError::Closed) => return Err(StreamError::Closed),
+            Err(StreamError::NotStarted(problem, exit_code)) => (exit_code, problem),
+            Err(error) => (1, error.to_string()),
+        };
+        // The connection must last until the server has read everything; then the server closes the stream.
+        let finish = async {
+            outputs.send(Output::End(v1::StreamEnd { exit_code, problem })).await?;
+            inputs.discard().await
+        };
+        outputs.while_open(finish).await
+    }
+
+    /// Returns the exit code.
+    async fn act(&self, open: v1::StreamOpen, inputs: &mut Inputs, outputs: &Outputs) -> Result<i32, StreamError> {
+        let target = || self.target(TaskId(open.task));
+        match open.action {
+            Some(Action::Exec(exec)) => return process::exec(&target()?, exec, inputs, outputs).await,
+            Some(Action::Attach(attach)) => return process::attach(&target()?, attach, inputs, outputs).await,
+            Some(Action::CopyIn(copy)) => {
+                outputs.while_open(copy::write(&target()?, &copy.path, inputs, outputs)).await?
+            }
+            Some(Action::CopyOut(copy)) => outputs.while_open(copy::read(&target()?, &copy, outputs)).await?,
+            Some(Action::PortForward(to)) => {
+                outputs.while_open(port_forward::relay(&target()?, to.port, inputs, outputs)).await?;
+            }
+            None => return Err(problem("the node's agent is too old for this; upgrade it")),
+        }
+        Ok(0)
+    }
+
+    fn target(&self, task: TaskId) -> Result<StreamTarget<'_>, StreamError> {
+        let access = self.runtime.access().ok_or_else(|| problem("this node's containers are simulated"))?;
+        let gone = || problem("the container has just been removed; try again");
+        let assignment = self.sets.borrow().as_ref().and_then(|set| set.tasks.get(&task).cloned()).ok_or_else(gone)?;
+        let view = self.views.borrow();
+        let (container, name) = view.containers.get(&task).cloned().ok_or_else(gone)?;
+        let pid = view.pids.as_ref().and_then(|pids| pids.get(&task).copied());
+        Ok(StreamTarget { access, assignment, container, name, pid })
+    }
+}
+
+fn problem(text: impl Into<String>) -> StreamError {
+    StreamError::Problem(text.into())
+}
+
+impl StreamTarget<'_> {
+    fn ready(&self) -> v1::StreamReady {
+        v1::StreamReady { task: self.name.clone(), ..v1::StreamReady::default() }
+    }
+}
+
+impl Inputs {
+    async fn next(&mut self) -> Result<Input, StreamError> {
+        self.0.message().await.ok().flatten().and_then(|message| message.input).ok_or(StreamError::Closed)
+    }
+
+    /// Reads until the stream is closed.
+    async fn discard(&mut self) -> Result<(), StreamError> {
+        loop {
+            self.next().await?;
+        }
+    }
+}
+
+impl Outputs {
+    async fn send(&self, output: Output) -> Result<(), StreamError> {
+        self.sender.send(output.into()).await.map_err(|_| StreamError::Closed)
+    }
+
+    /// Abandons `work` when the operator or the server goes away, or the agent stops.
+    async fn while_open<T>(&self, work: impl Future<Output = Result<T, StreamError>>) -> Result<T, StreamError> {
+        tokio::select! {
+            done = work => done,
+            () = self.close.cancelled() => Err(StreamError::Closed),
+            () = self.sender.closed() => Err(StreamError::Closed),
+        }
+    }
+}

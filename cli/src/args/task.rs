@@ -1,0 +1,130 @@
+//! Commands that reach into a container.
+
+use std::net::IpAddr;
+
+use clap::Args as ClapArgs;
+
+use super::options::InProject;
+use crate::name::kind::NameKind;
+
+/// How a command is run in a container.
+#[derive(Debug, ClapArgs)]
+pub struct ProcessArgs {
+    /// Pass on what is typed, even without a terminal in the container
+    #[arg(long, short, alias = "stdin")]
+    pub interactive: bool,
+    /// Give it a terminal [default: if input and output are one]
+    #[arg(long, short)]
+    pub tty: bool,
+    /// Give it no terminal
+    #[arg(long, short = 'T', alias = "no-TTY", conflicts_with = "tty")]
+    pub no_tty: bool,
+    /// Set a variable; without a value, to the one it has here
+    #[arg(long, short, value_name = "NAME[=VALUE]")]
+    pub env: Vec<String>,
+    /// Run as this user
+    #[arg(long, short, value_name = "USER[:GROUP]")]
+    pub user: Option<String>,
+    /// Run in this directory
+    #[arg(long, short, value_name = "DIR")]
+    pub workdir: Option<String>,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = EXEC_HELP)]
+pub struct ExecArgs {
+    /// [PROJECT/]SERVICE[.SLOT]; without a slot, the first that is ready
+    #[arg(add = NameKind::Slots)]
+    pub name: String,
+    /// The program and its arguments [default: bash or sh]
+    #[arg(trailing_var_arg = true)]
+    pub command: Vec<String>,
+    #[command(flatten)]
+    pub process: ProcessArgs,
+    #[command(flatten)]
+    pub scope: InProject,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = ATTACH_HELP)]
+pub struct AttachArgs {
+    /// [PROJECT/]SERVICE[.SLOT]
+    #[arg(add = NameKind::Slots)]
+    pub name: String,
+    /// Only watch its output
+    #[arg(long)]
+    pub no_stdin: bool,
+    /// Accepted for kubectl's users; the container decides.
+    #[arg(short = 'i', short_alias = 't', hide = true, action = clap::ArgAction::Count)]
+    pub interactive: u8,
+    #[command(flatten)]
+    pub scope: InProject,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = CP_HELP)]
+pub struct CpArgs {
+    /// NAME:PATH, a local path, or `-` for a tar archive on standard input
+    pub source: String,
+    /// NAME:PATH, a local path, or `-` for a tar archive on standard output
+    pub destination: String,
+    /// Keep the numeric owners of the files
+    #[arg(long, short)]
+    pub archive: bool,
+    /// If the source is a symbolic link, copy what it points to
+    #[arg(long, short = 'L')]
+    pub follow_link: bool,
+    #[command(flatten)]
+    pub scope: InProject,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = PORT_FORWARD_HELP)]
+pub struct PortForwardArgs {
+    /// [PROJECT/]SERVICE[.SLOT]
+    #[arg(add = NameKind::Slots)]
+    pub name: String,
+    /// TCP ports; `:PORT` takes any free local one
+    #[arg(required = true, value_name = "[LOCAL:]PORT", value_parser = port_pair)]
+    pub ports: Vec<(u16, u16)>,
+    /// Local address to listen on
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    pub address: IpAddr,
+    #[command(flatten)]
+    pub scope: InProject,
+}
+
+fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
+    let (local, remote) = text.split_once(':').unwrap_or((text, text));
+    let local = if local.is_empty() { Some(0) } else { local.parse().ok() };
+    local
+        .zip(remote.parse().ok().filter(|port| *port > 0))
+        .ok_or("write TCP ports from 1 to 65535, such as 80 or 8080:80")
+}
+
+const EXEC_HELP: &str = "\
+EXAMPLES
+  ctl exec web                 a shell
+  ctl exec web.2 -- ls -l /data
+  ctl exec -u postgres db psql < dump.sql
+
+The exit code is the command's. When ctl goes away, the command is ended.";
+
+const ATTACH_HELP: &str = "\
+Input needs `stdin_open: true` in the Compose file. To leave and let the
+container run on, press Ctrl-C; if it also has `tty: true`, Ctrl-P Ctrl-Q.";
+
+const CP_HELP: &str = "\
+EXAMPLES
+  ctl cp web:/etc/nginx/nginx.conf .
+  ctl cp ./site/. web.2:/var/www    what is in the directory
+  ctl cp db:/backups - | gzip > backups.tar.gz
+
+Write a local path that has a colon as ./PATH.";
+
+const PORT_FORWARD_HELP: &str = "\
+EXAMPLES
+  ctl port-forward db 5432
+  ctl port-forward web.2 8080:80 :9090
+
+Each new connection goes to the container that runs then. Ctrl-C ends it.";

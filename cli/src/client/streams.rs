@@ -1,0 +1,71 @@
+//! Opens a stream into a task, on a connection of its own. Never retries: a command must not run twice.
+
+use std::time::Duration;
+
+use proto::streams::{Action, Input, Output};
+use proto::v1::{self, tasks_client::TasksClient};
+use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status, Streaming};
+
+use super::{Client, transport};
+use crate::exit::{Exit, Failure};
+use crate::name::ResolvedName;
+
+const OPENING: &str = "connecting to the container";
+/// Above the server's own limit, so that its message arrives.
+const OPEN_WITHIN: Duration = Duration::from_secs(35);
+
+#[derive(Debug)]
+pub struct TaskStream {
+    pub ready: v1::StreamReady,
+    pub input: mpsc::Sender<Input>,
+    pub output: TaskOutput,
+}
+
+#[derive(Debug)]
+pub struct TaskOutput(Streaming<v1::StreamOutput>);
+
+impl Client {
+    pub async fn open_stream(&self, name: &ResolvedName, action: Action) -> Result<TaskStream, Failure> {
+        let open =
+            v1::StreamOpen { service: Some(name.key.clone()), slot: name.slot, task: 0, action: Some(action.clone()) };
+        let (input, rest) = mpsc::channel(4);
+        let inputs = tokio_stream::once(Input::Open(open)).chain(ReceiverStream::new(rest)).map(v1::StreamInput::from);
+        let mut tasks = TasksClient::new(self.transport.new_channel());
+        let call = Box::pin(async {
+            match action {
+                Action::Exec(_) => tasks.exec(inputs).await,
+                Action::Attach(_) => tasks.attach(inputs).await,
+                Action::CopyIn(_) => tasks.copy_in(inputs).await,
+                Action::CopyOut(_) => tasks.copy_out(inputs).await,
+                Action::PortForward(_) => tasks.port_forward(inputs).await,
+            }
+        });
+        let answer = tokio::time::timeout(OPEN_WITHIN, call).await.unwrap_or(Err(Status::deadline_exceeded("")));
+        let answer = answer.map_err(|status| match status.code() {
+            Code::Aborted | Code::PermissionDenied => Failure::refused(status.message()),
+            _ => self.judge(OPENING, OPEN_WITHIN, false, &transport::server_gone(status)).into(),
+        })?;
+        let mut output = TaskOutput(answer.into_inner());
+        match output.next().await? {
+            Output::Ready(ready) => Ok(TaskStream { ready, input, output }),
+            _ => Err(Failure::refused("the node's answer cannot be understood").hint("compare `ctl version`")),
+        }
+    }
+}
+
+impl TaskOutput {
+    /// The next message, up to `End`. A stream that is cut fails with `Exit::TimedOut`. Cancel-safe.
+    pub async fn next(&mut self) -> Result<Output, Failure> {
+        let cut = |cause: &str| Failure::new(Exit::TimedOut, format!("the stream was cut: {cause}"));
+        let message = self.0.message().await.map_err(|status| cut(&proto::peer::explain_status(&status)))?;
+        match message.and_then(|message| message.output).ok_or_else(|| cut("the server closed it"))? {
+            Output::End(end) if !end.problem.is_empty() => {
+                Err(Failure::new(Exit::of_command(end.exit_code.max(1)), end.problem))
+            }
+            output => Ok(output),
+        }
+    }
+}

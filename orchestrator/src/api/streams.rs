@@ -1,0 +1,193 @@
+//! The gRPC service `Tasks`: chooses the task, writes the audit record, then relays between operator and agent.
+//!
+//! Nothing reaches a node before its audit record is committed.
+
+use proto::convert::required;
+use proto::id::ServiceKey;
+use proto::streams::{Action, Input, Output};
+use proto::task_state::Phase;
+use proto::v1;
+use proto::v1::tasks_server::Tasks;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::changes::invalid;
+use super::{Answer, Api, Flow};
+use crate::access::{CallContext, admit_change};
+use crate::engine::model::Task;
+use crate::engine::{Command, State, explain};
+use crate::switchboard::streams::NodeStream;
+
+/// A browser opens connections by the hundred, which would push all other reads out of the audit.
+const AUDIT_FORWARDS_EVERY: Duration = Duration::from_secs(60);
+
+type Inputs = Request<Streaming<v1::StreamInput>>;
+type Outputs = Flow<v1::StreamOutput>;
+/// When each caller's connections to a task's port were last audited.
+pub(super) type AuditedForwards = Arc<Mutex<BTreeMap<String, Instant>>>;
+
+#[tonic::async_trait]
+impl Tasks for Api {
+    type ExecStream = Outputs;
+    type AttachStream = Outputs;
+    type CopyInStream = Outputs;
+    type CopyOutStream = Outputs;
+    type PortForwardStream = Outputs;
+
+    async fn exec(&self, request: Inputs) -> Answer<Outputs> {
+        // Only the program is audited: arguments often hold passwords.
+        self.open_in_task(request, |action| match action {
+            Action::Exec(exec) => {
+                let user = exec.user.as_ref().map(|user| format!(" as {user}")).unwrap_or_default();
+                Some(format!("{}{user}", exec.command.first().map_or("a shell", String::as_str)))
+            }
+            _ => None,
+        })
+        .await
+    }
+
+    async fn attach(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_in_task(request, |action| matches!(action, Action::Attach(_)).then(String::new)).await
+    }
+
+    async fn copy_in(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_in_task(request, |a| if let Action::CopyIn(copy) = a { Some(copy.path.clone()) } else { None }).await
+    }
+
+    async fn copy_out(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_in_task(request, |a| if let Action::CopyOut(copy) = a { Some(copy.path.clone()) } else { None }).await
+    }
+
+    async fn port_forward(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_in_task(request, |action| match action {
+            Action::PortForward(to) if to.port == 0 => Some(String::new()),
+            Action::PortForward(to) => Some(format!("port {}", to.port)),
+            _ => None,
+        })
+        .await
+    }
+}
+
+impl Api {
+    /// `detail` words the action for the audit. It is `None` for another call's action, whose right was not checked.
+    async fn open_in_task(&self, request: Inputs, detail: fn(&Action) -> Option<String>) -> Answer<Outputs> {
+        let (metadata, extensions, mut inputs) = request.into_parts();
+        let Some(Input::Open(open)) = inputs.message().await?.and_then(|first| first.input) else {
+            return Err(Status::invalid_argument("the first message of a stream must be `open`"));
+        };
+        let (call, open) = admit_change(Request::from_parts(metadata, extensions, open))?;
+        let Some((action, detail)) = open.action.as_ref().and_then(|action| Some((action, detail(action)?))) else {
+            return Err(Status::invalid_argument("`open` must have the action that the call is named after"));
+        };
+        let key = required("service", open.service.clone()).map_err(invalid)?;
+        let state = self.present();
+        let task = choose(&state, &key, open.slot, action)?;
+        let host = state.node(task.node).map(|node| node.info.hostname.clone()).unwrap_or_default();
+        self.audit_stream(&call, &task, action, detail).await?;
+        let opened = self.switchboard.open_stream(task.node, v1::StreamOpen { task: task.id.0, ..open }).await;
+        Ok(Response::new(self.relay(inputs, opened.map_err(|error| error.status(&host))?, host)))
+    }
+
+    async fn audit_stream(
+        &self,
+        call: &CallContext,
+        task: &Task,
+        action: &Action,
+        detail: String,
+    ) -> Result<(), Status> {
+        let audited = || self.audited_forwards.lock().unwrap_or_else(PoisonError::into_inner);
+        let forward =
+            matches!(action, Action::PortForward(_)).then(|| format!("{} {} {detail}", call.caller(), task.id));
+        audited().retain(|_, at| at.elapsed() < AUDIT_FORWARDS_EVERY);
+        if forward.as_ref().is_some_and(|forward| audited().contains_key(forward)) {
+            return Ok(());
+        }
+        let detail = detail.chars().take(proto::limits::AUDIT_TEXT_MAX + 1).collect();
+        let object = format!("task/{}.{}", task.service.service, task.slot);
+        let note = call.note(task.service.project.as_str(), object, detail);
+        self.change(call, None, Command::NoteAccess { note }).await?;
+        audited().extend(forward.map(|forward| (forward, Instant::now())));
+        Ok(())
+    }
+
+    /// Passes messages both ways, with backpressure, until the agent sends `end` or either side goes away.
+    pub(super) fn relay(&self, inputs: Streaming<v1::StreamInput>, node: NodeStream, host: String) -> Outputs {
+        let (sender, outputs) = mpsc::channel(2);
+        let stop = self.stop.clone();
+        tokio::spawn(async move {
+            let mut node = node;
+            let last = tokio::select! {
+                status = to_agent(inputs, &node.input) => Err(status),
+                end = to_operator(&mut node.output, &sender) => {
+                    end.ok_or_else(|| Status::aborted(format!("the connection to node {host} broke")))
+                }
+                () = stop.cancelled() => Err(Status::unavailable("the server is going down")),
+                () = sender.closed() => return,
+            };
+            drop(node);
+            let _ = sender.send(last).await;
+        });
+        Box::pin(ReceiverStream::new(outputs))
+    }
+}
+
+/// Returns only if the operator's side fails: output may follow long after the last input.
+async fn to_agent(mut inputs: Streaming<v1::StreamInput>, agent: &mpsc::Sender<v1::StreamInput>) -> Status {
+    loop {
+        match inputs.message().await {
+            Ok(Some(input)) => drop(agent.send(input).await),
+            Ok(None) => std::future::pending().await,
+            Err(status) => return status,
+        }
+    }
+}
+
+/// Returns the `end` message instead of sending it.
+async fn to_operator(
+    agent: &mut Streaming<v1::StreamOutput>,
+    operator: &mpsc::Sender<Result<v1::StreamOutput, Status>>,
+) -> Option<v1::StreamOutput> {
+    loop {
+        let message = agent.message().await.ok()??;
+        if matches!(message.output, Some(Output::End(_))) {
+            return Some(message);
+        }
+        operator.send(Ok(message)).await.ok()?;
+    }
+}
+
+/// The best task of a service or slot. Files can also be copied when the container has exited.
+fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -> Result<Arc<Task>, Status> {
+    let service = state.service(key).ok_or_else(|| Status::not_found(format!("service `{key}` does not exist")))?;
+    let needs_process = !matches!(action, Action::CopyIn(_) | Action::CopyOut(_));
+    let is_usable = |task: &Task| {
+        state.node(task.node).is_some_and(|node| node.is_up())
+            && !task.status.container_id.is_empty()
+            && (task.status.phase == Phase::Running || !needs_process)
+    };
+    let tasks = state.tasks_of(key).filter(|task| slot.is_none_or(|slot| slot == task.slot.0));
+    let best = tasks.max_by_key(|t| (is_usable(t), t.is_wanted(), t.status.is_ready(), Reverse(t.slot), t.id));
+    let (word, reason) = match best {
+        Some(task) if is_usable(task) => return Ok(task.clone()),
+        Some(task) => {
+            let judged = explain::task(state, task);
+            (judged.state.as_str(), judged.reason)
+        }
+        None if service.spec.replicas == 0 && !service.is_global() => ("scaled to 0", String::new()),
+        None => {
+            let judged = explain::service(state, service);
+            (judged.state.as_str(), judged.reason)
+        }
+    };
+    let name = slot.map_or(key.to_string(), |slot| format!("{key}.{slot}"));
+    let reason = if reason.is_empty() { reason } else { format!(" ({reason})") };
+    Err(Status::failed_precondition(format!(
+        "{name} has no running container: it is {word}{reason}; see `ctl why {name}`"
+    )))
+}

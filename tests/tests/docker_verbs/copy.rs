@@ -1,0 +1,28 @@
+//! `ctl cp`.
+
+use crate::laptop::Laptop;
+
+pub fn trees_go_there_and_back(laptop: &Laptop) {
+    laptop.ok("mkdir -p 'tree/a b/空'; head -c 3000000 /dev/urandom >tree/big; chmod 751 tree/big 'tree/a b'
+        echo x >tree/$(printf 'n%.0s' {1..200}); echo mine >outside; ln -s $PWD/outside tree/out; ln -s big tree/in
+        ctl cp tree 'web:/ü x'; ctl cp 'web:/ü x' back; diff -r --no-dereference tree back");
+    let listed = |dir: &str| laptop.ok(&format!("find {dir} -printf '%P %y %m %l\\n' | sort"));
+    assert_eq!(listed("back"), listed("tree"));
+    laptop.ok("ctl cp tree web:/etc; mkdir into; ctl cp web:/etc/tree into; ctl cp web:/etc/tree/. into/tree");
+    assert_eq!(listed("into/tree"), listed("tree"));
+    laptop.ok("ctl cp -L web:/etc/tree/in followed; cmp followed tree/big");
+    laptop.ok("ctl cp web:/etc/tree/big - >big.tar; ctl cp - web:/ <big.tar; ctl exec web cat /big | cmp - tree/big");
+}
+
+pub fn failures_are_named(laptop: &Laptop) {
+    laptop.fails("ctl cp web:/nonesuch .", 1, "p/web.1 has no `/nonesuch`");
+    laptop.fails("ctl cp nonesuch web:/", 1, "cannot read nonesuch");
+    laptop.fails("ctl cp outside web:/no/such", 1, "has no directory `/no`");
+    laptop.fails("ctl cp outside web:/no/", 1, "has no directory");
+    laptop.fails("ctl cp outside web:/scratch", 1, "in memory");
+    laptop.fails("ctl cp tree frozen:/", 1, "read-only");
+    laptop.fails("head -c 100000 big.tar | ctl cp - web:/bin", 1, "partly written");
+    let full = laptop.sh("mkdir small; unshare -m sh -c 'mount -t tmpfs -o size=1m none small; echo old >small/big
+        ctl cp web:/big small; echo $? $(ls -A small) $(cat small/big)'");
+    assert!(full.out == "1 big old" && full.err.contains("No space left"), "{full:?}");
+}
