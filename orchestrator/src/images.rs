@@ -19,6 +19,9 @@ use crate::switchboard::Switchboard;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Delay before retrying a service whose image could not be pinned.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
+/// The same if its node could not be asked. An agent that was just upgraded must be asked before the next apply,
+/// which would take the image for a new one and replace the containers.
+const UNANSWERED_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Pins images until this server stops.
 pub async fn run(raft: RaftHandle, switchboard: Switchboard, stop: CancellationToken) {
@@ -34,6 +37,7 @@ pub async fn run(raft: RaftHandle, switchboard: Switchboard, stop: CancellationT
             let image = states.borrow().service(&service).map(|s| s.spec.container.image.clone()).unwrap_or_default();
             let question = v1::ImageQuestion { image, task: Some(task.0), ..v1::ImageQuestion::default() };
             let answer = switchboard.ask_images(node, vec![question]).await.and_then(|mut answers| answers.pop());
+            let delay = if answer.is_some() { AGAIN_AFTER } else { UNANSWERED_AGAIN_AFTER };
             let seen = answer.filter(|answer| !answer.id.is_empty());
             let settled = match seen {
                 Some(answer) => {
@@ -43,13 +47,14 @@ pub async fn run(raft: RaftHandle, switchboard: Switchboard, stop: CancellationT
                 None => false,
             };
             if !settled {
-                later.insert(service, Instant::now() + AGAIN_AFTER);
+                later.insert(service, Instant::now() + delay);
             }
         }
+        let retry = later.values().min().copied().unwrap_or_else(|| Instant::now() + AGAIN_AFTER);
         tokio::select! {
             () = stop.cancelled() => return,
             changed = states.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(AGAIN_AFTER) => {}
+            () = tokio::time::sleep_until(retry) => {}
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
