@@ -1,12 +1,15 @@
 # One way to run things, the same for a person and for CI.
 .DEFAULT_GOAL := help
-.PHONY: help quickstart images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
+.PHONY: help quickstart demo stacks images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 quickstart: ## from a checkout to a running shop; asks before it installs anything
 	@packaging/quickstart
+
+demo: ## three hosts on this machine run the shop, and one is cut off; needs root, removes them at its end
+	@packaging/demo
 
 images: ## build the images of the examples
 	@examples/build-images
@@ -40,8 +43,12 @@ clean-check: ## does the test suite leave the machine as it was?
 update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of which may fail; prints the figures
 	@packaging/update-load
 
-network: ## the network's tests at full length: 20 updates under load, 10 minutes without agents; needs root
-	WHERRY_UPDATES=20 WHERRY_AWAY_SECONDS=600 packaging/test --profile long -E 'binary(docker_network)'
+network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
+	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
+	  packaging/test --profile long -E 'binary(docker_network)'
+
+stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root
+	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
 
 upgrade-check: ## does today's build take over from an earlier one without restarting a container? builds both
 	@packaging/upgrade-check

@@ -23,7 +23,10 @@ impl Cluster {
         switch.sh(&format!(
             "ip link add switch up address 02:00:00:00:00:fe type bridge; ip addr add {SWITCH}/24 dev switch"
         ));
-        let hosts: Vec<Host> = (0..count).map(|_| Host::bare()).collect();
+        let hosts: Vec<Host> = std::thread::scope(|scope| {
+            let starting: Vec<_> = (0..count).map(|_| scope.spawn(Host::bare)).collect();
+            starting.into_iter().map(|host| host.join().expect("its engine starts")).collect()
+        });
         for (at, host) in hosts.iter().enumerate() {
             switch.sh(&format!(
                 "ip link add port{at} up master switch type veth peer name wire netns {}",
@@ -68,6 +71,29 @@ impl Cluster {
         } else {
             self.hosts[at].cluster(&["join", &server, "--token-file", &token, "--name", "pi"]).expect(0);
         }
+    }
+
+    /// Drops all packets from and to a host. Its link stays up, so nobody is told.
+    #[track_caller]
+    pub fn disconnect(&self, at: usize) {
+        self.switch.sh(&format!("ip link set port{at} nomaster"));
+    }
+
+    #[track_caller]
+    pub fn reconnect(&self, at: usize) {
+        self.switch.sh(&format!("ip link set port{at} master switch"));
+    }
+
+    /// The state of a host's node, as the first host reports it.
+    #[track_caller]
+    pub fn node_state(&self, at: usize) -> String {
+        let nodes = self.hosts[0].get("nodes");
+        let node = nodes.iter().find(|node| node["name"] == Cluster::node_name(at)).expect("it has joined");
+        node["state"].as_str().expect("a state").to_owned()
+    }
+
+    pub fn node_name(at: usize) -> String {
+        if at == 0 { "pi".to_owned() } else { format!("pi-{}", at + 1) }
     }
 
     pub fn address(at: usize) -> Ipv4Addr {

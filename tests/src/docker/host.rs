@@ -118,6 +118,14 @@ impl Host {
         })
     }
 
+    /// Name, id and start time of each container that runs; there must be one.
+    #[track_caller]
+    pub fn running_containers(&self) -> String {
+        let ids = self.engine.docker(&["ps", "-q"]);
+        let inspect = ["inspect", "-f", "{{.Name}} {{.Id}} {{.State.StartedAt}}"];
+        self.engine.docker(&inspect.into_iter().chain(ids.lines()).collect::<Vec<_>>())
+    }
+
     /// The process of `agent`, `orchestrator` or `dataplane`.
     #[track_caller]
     pub fn process(&self, role: &str) -> Pid {

@@ -29,6 +29,8 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 pub enum Way {
     /// A published port of this machine.
     Port(u16),
+    /// A task, a service address, or a published port of another host.
+    Address(SocketAddr),
     /// The service's name, asked of the node's resolver, and the port inside.
     Name {
         resolver: IpAddr,
@@ -73,8 +75,9 @@ impl Clients {
         for way in ways {
             for keeps in [false, true] {
                 let words = match way {
-                    Way::Port(_) => "port",
-                    Way::Name { .. } => "name",
+                    Way::Port(_) => "port".to_owned(),
+                    Way::Address(address) => address.to_string(),
+                    Way::Name { .. } => "name".to_owned(),
                 };
                 let kind = format!("{words}, {}", if keeps { "kept connections" } else { "a connection each" });
                 let client =
@@ -95,16 +98,22 @@ impl Clients {
     ///
     /// # Panics
     /// When a client did.
-    pub fn stop(self) -> Tally {
+    pub fn stop(mut self) -> Tally {
         self.stop.store(true, Ordering::Relaxed);
         let mut all = Tally::default();
-        for (kind, thread) in self.threads {
+        for (kind, thread) in self.threads.drain(..) {
             let one = thread.join().expect("a client does not panic");
             all.answered.insert(kind.clone(), one.releases.values().sum());
             one.releases.into_iter().for_each(|(release, n)| *all.releases.entry(release).or_default() += n);
             all.failed.extend(one.failed.into_iter().map(|why| format!("{kind}: {why}")));
         }
         all
+    }
+}
+
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -183,6 +192,7 @@ impl Client {
     fn address(&mut self) -> Result<SocketAddr, String> {
         let (resolver, name, port) = match &self.way {
             Way::Port(port) => return Ok((Ipv4Addr::LOCALHOST, *port).into()),
+            Way::Address(address) => return Ok(*address),
             Way::Name { resolver, name, port } => (*resolver, name.clone(), *port),
         };
         if self.known.as_ref().is_none_or(|(_, until)| Instant::now() >= *until) {

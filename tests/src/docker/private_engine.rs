@@ -105,6 +105,12 @@ impl PrivateEngine {
         assert!(save.wait().is_ok_and(|s| s.success()), "the machine's engine gives the image");
     }
 
+    /// Makes room for larger images.
+    #[track_caller]
+    pub fn resize(&self, data_mb: u32) {
+        sh(&["mount", "-o", &format!("remount,size={data_mb}m"), &self.data().display().to_string()]);
+    }
+
     fn data(&self) -> PathBuf {
         self.dir.path().join("data")
     }

@@ -4,11 +4,17 @@
 
 mod across_hosts;
 mod agent_away;
+mod clustered_software;
+mod dead_answers;
+mod demo;
 mod docker_rules;
 mod many_services;
 mod modes;
 mod published_ports;
+mod reachability;
 mod repair;
 mod separation;
 mod setup;
+mod under_load;
 mod updates;
+mod upgrade;
