@@ -55,9 +55,15 @@ pub struct Args {
     /// The name of this node [default: the host's name, with a suffix if that is taken]
     #[arg(long, value_name = "NAME", value_parser = proto::node::node_name)]
     pub name: Option<String>,
-    /// The private address at which other nodes reach this one [default: the one that leads to the servers]
+    /// The address at which other nodes reach this one [default: the one that leads to the servers]
     #[arg(long, value_name = "IP")]
     pub advertise_ip: Option<std::net::Ipv4Addr>,
+    /// Encrypt this node's tunnels on a private network too
+    #[arg(long)]
+    pub encrypt: bool,
+    /// The UDP port of encrypted tunnels [default: 51877]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
+    pub wireguard_port: Option<u16>,
 }
 
 impl From<Args> for Config {
@@ -70,7 +76,13 @@ impl From<Args> for Config {
             data_dir: args.data_dir,
             door,
             docker: args.docker,
-            advertised: Advertised { name: args.name, address: args.advertise_ip },
+            advertised: Advertised {
+                name: args.name,
+                address: args.advertise_ip,
+                encrypt: args.encrypt,
+                wireguard_port: args.wireguard_port,
+                wireguard_key: None,
+            },
             labels: args.labels.into_iter().collect(),
             allow: args.allow.into_iter().collect(),
             pulse: Watchdog::default(),

@@ -3,17 +3,21 @@
 //! They do not identify the node; the node id does.
 
 use proto::id::NodeId;
-use proto::node::{FEATURE_OVERLAY, FEATURE_PREPARE, NodeInfo};
+use proto::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY, FEATURE_PREPARE, NodeInfo};
+use proto::overlay::{WIREGUARD_PORT, WireguardInfo, WireguardKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use crate::runtime::EngineInfo;
 
-/// Facts that the operator states, instead of leaving them to be found out.
+/// What the node is called, and how others reach it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advertised {
     pub name: Option<String>,
     pub address: Option<Ipv4Addr>,
+    pub encrypt: bool,
+    pub wireguard_port: Option<u16>,
+    pub wireguard_key: Option<WireguardKey>,
 }
 
 /// While Docker is unreachable (`engine` is `None`), the engine version is empty and capacity comes from the host.
@@ -24,6 +28,7 @@ pub fn fingerprint(
     advertised: &Advertised,
 ) -> NodeInfo {
     let host_cpus = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
+    let port = advertised.wireguard_port.unwrap_or(WIREGUARD_PORT);
     NodeInfo {
         id,
         hostname: advertised.name.clone().unwrap_or_else(hostname),
@@ -35,7 +40,8 @@ pub fn fingerprint(
         memory_bytes: engine.map_or_else(host_memory, |e| e.memory_bytes),
         addresses: advertised.address.map(IpAddr::V4).into_iter().collect(),
         labels: labels.clone(),
-        features: features(engine),
+        features: features(engine).into_iter().chain(advertised.encrypt.then(|| FEATURE_ENCRYPT.to_owned())).collect(),
+        wireguard: advertised.wireguard_key.map(|public_key| WireguardInfo { public_key, port }),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::config::{AgentError, Config};
 use crate::dataplane::gate::NetworkGate;
 use crate::dataplane::protocol::DataplaneDir;
-use crate::dataplane::{client, containers, planner, server};
+use crate::dataplane::{client, containers, key_rotation, planner, server};
 use crate::files::Files;
 use crate::halt::stop_all;
 use crate::identity;
@@ -24,6 +24,7 @@ use crate::log_streams::LogStreams;
 use crate::network::connections::Connections;
 use crate::network::kernel;
 use crate::network::sockets::Sockets;
+use crate::network::wireguard::keys::Keys;
 use crate::reporter::Reporter;
 use crate::runtime::ContainerRuntime;
 use crate::runtime::docker::DockerRuntime;
@@ -88,14 +89,18 @@ async fn run_with(
     let (status, status_seen) = watch::channel(None);
     let (firewall_problem, firewall_problem_seen) = watch::channel(String::new());
     let (conditions, conditions_seen) = watch::channel(NodeConditions::default());
+    let (deregistrations, deregistrations_seen) = watch::channel(None);
+    let (advertised, advertised_seen) = watch::channel(config.advertised);
 
     let mut rooms = JoinSet::new();
     let (sets, views) = (|| accepted_seen.clone(), || view_seen.clone());
     let dataplane_dir = || DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane);
     let (connections, mut gate) = (Connections::default(), NetworkGate::default());
-    rooms.spawn(until(stop.clone(), planner::run(sets(), endpoints_seen, views(), interfaces_seen, plans)));
+    rooms.spawn(until(stop.clone(), planner::run(sets(), endpoints_seen.clone(), views(), interfaces_seen, plans)));
     if mode == DataplaneMode::Process {
         gate = NetworkGate(Some(status_seen.clone()));
+        let keys = Keys::in_dir(dataplane_dir()?.path());
+        rooms.spawn(until(stop.clone(), key_rotation::start(keys, node, endpoints_seen, advertised)));
         rooms.spawn(until(stop.clone(), client::run(dataplane_dir()?, plans_seen.clone(), status)));
         rooms.spawn(until(stop.clone(), containers::set_up(sets(), views(), status_seen.clone(), interfaces)));
         rooms.spawn(until(stop.clone(), containers::watch_clients(sets(), views(), connections.clone())));
@@ -103,7 +108,10 @@ async fn run_with(
     } else {
         rooms.spawn(server::serve(plans_seen, status, None, Sockets::default(), stop.clone()));
     }
-    rooms.spawn(until(stop.clone(), node_conditions::keep(views(), status_seen, firewall_problem_seen, conditions)));
+    rooms.spawn(until(
+        stop.clone(),
+        node_conditions::keep(views(), status_seen.clone(), firewall_problem_seen, conditions),
+    ));
     let own = OwnImages::of(&config.data_dir);
     rooms.spawn(images::garbage_collection::keep(own, Arc::clone(&runtime), link.clone(), node, stop.clone()));
     let logs = LogStreams::new(Arc::clone(&runtime), link.clone());
@@ -114,7 +122,9 @@ async fn run_with(
         link,
         node,
         labels: config.labels,
-        advertised: config.advertised,
+        advertised: advertised_seen,
+        dataplane: status_seen,
+        deregistrations,
         servers: ledger.servers()?,
         ledger: Arc::clone(&ledger),
         accepted,
@@ -135,8 +145,20 @@ async fn run_with(
     let (halt, pulse, set) = (config.halt, config.pulse, accepted_seen.clone());
     let engine = Arc::clone(&runtime);
     let (accepted, for_worker) = (accepted_seen, halt.clone());
-    let parts =
-        Parts { runtime, files, ledger, reporter, clock, accepted, view, connections, gate, pulse, halt: for_worker };
+    let parts = Parts {
+        runtime,
+        files,
+        ledger,
+        reporter,
+        clock,
+        accepted,
+        view,
+        connections,
+        deregistrations: deregistrations_seen,
+        gate,
+        pulse,
+        halt: for_worker,
+    };
     worker::run(parts, memory, stop.clone()).await;
     let set = set.borrow().clone().filter(|_| halt.is_cancelled());
     let halted = match set {

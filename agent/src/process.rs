@@ -3,7 +3,11 @@
 use std::process::ExitCode;
 
 pub(crate) fn exit_code_of(program: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
-    match tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(program)) {
+    exit_code(tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(program)))
+}
+
+pub(crate) fn exit_code(outcome: anyhow::Result<()>) -> ExitCode {
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {}", proto::chain::in_one_line(error.as_ref()));

@@ -8,9 +8,9 @@
 //! If a set cannot be persisted, the node continues with the previous one.
 
 use proto::assignment::{Assignment, AssignmentSet, Desired};
-use proto::endpoint::EndpointTable;
-use proto::hello::{HelloProblem, accept, hello};
-use proto::id::NodeId;
+use proto::endpoint::{Deregistrations, EndpointChanges, EndpointTable};
+use proto::hello::{ENDPOINT_CHANGES, HelloProblem, accept, has_feature, hello};
+use proto::id::{NodeId, TaskId};
 use proto::limits::HEARTBEAT_MS;
 use proto::node::NodeConditions;
 use proto::peer::{explain_status, usable_addresses};
@@ -25,6 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+use crate::dataplane::protocol::DataplaneStatus;
 use crate::fingerprint::{Advertised, address_towards, fingerprint};
 use crate::identity;
 use crate::ledger::Ledger;
@@ -80,6 +81,9 @@ pub struct Session {
     pub accepted: watch::Sender<Option<Arc<AssignmentSet>>>,
     /// The endpoint table, for DNS and port forwarding.
     pub endpoints: watch::Sender<Arc<EndpointTable>>,
+    pub dataplane: watch::Receiver<Option<DataplaneStatus>>,
+    /// `None` unless the last server had the feature `ENDPOINT_CHANGES`.
+    pub deregistrations: watch::Sender<Option<Deregistrations>>,
     pub reporter: Reporter,
     pub conditions: watch::Receiver<NodeConditions>,
     /// The worker's published state.
@@ -87,7 +91,7 @@ pub struct Session {
     pub logs: LogStreams,
     /// Requests for `streams`.
     pub streams: mpsc::UnboundedSender<StreamRequest>,
-    pub advertised: Advertised,
+    pub advertised: watch::Receiver<Advertised>,
     /// `HOST:PORT` of the servers. The route to them decides which of this host's addresses other nodes use.
     pub servers: Vec<String>,
 }
@@ -145,8 +149,9 @@ impl Session {
     }
 
     fn facts(&self) -> Facts {
-        let address = self.advertised.address.or_else(|| address_towards(&self.servers));
-        (self.view.borrow().engine.clone(), Advertised { address, ..self.advertised.clone() })
+        let advertised = self.advertised.borrow().clone();
+        let address = advertised.address.or_else(|| address_towards(&self.servers));
+        (self.view.borrow().engine.clone(), Advertised { address, ..advertised })
     }
 
     /// Connects and performs the handshake.
@@ -157,7 +162,8 @@ impl Session {
         outgoing: mpsc::Receiver<v1::AgentMessage>,
     ) -> Result<Streaming<v1::ServerMessage>, SessionError> {
         let known = self.accepted.borrow().as_ref().map(|set| (set.cluster, set.epoch));
-        let mine = hello(known.map(|k| k.0), known.map_or(Epoch(0), |k| k.1));
+        let mut mine = hello(known.map(|k| k.0), known.map_or(Epoch(0), |k| k.1));
+        mine.features.push(ENDPOINT_CHANGES.to_owned());
         let node = fingerprint(self.node, facts.0.as_ref(), &self.labels, &facts.1);
         let wants_join_token = self.wants_token().await;
         let said = v1::AgentHello { hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
@@ -167,7 +173,9 @@ impl Session {
         let mut incoming = opened.map_err(|status| refused(&status, connect))?.into_inner();
         match incoming.message().await {
             Ok(Some(v1::ServerMessage { message: Some(v1::server_message::Message::Welcome(welcome)) })) => {
+                let keeps_track = has_feature(welcome.hello.as_ref(), ENDPOINT_CHANGES);
                 accept(&mine, &welcome.hello.unwrap_or_default())?;
+                self.deregistrations.send_replace(keeps_track.then(Deregistrations::new));
                 tracing::info!(session = welcome.session, "session begun");
                 Ok(incoming)
             }
@@ -261,6 +269,8 @@ struct Connection<'a> {
     begun: Instant,
     pace: Pace,
     facts_sent: Facts,
+    /// What the next changes apply to. After an error it is `None`, until heartbeats make the server send it whole.
+    table: Option<EndpointTable>,
 }
 
 impl<'a> Connection<'a> {
@@ -271,7 +281,7 @@ impl<'a> Connection<'a> {
         facts_sent: Facts,
     ) -> Connection<'a> {
         let pace = Pace::new(Time(0));
-        Connection { session, intake, out, heartbeats: 0, begun: Instant::now(), pace, facts_sent }
+        Connection { session, intake, out, heartbeats: 0, begun: Instant::now(), pace, facts_sent, table: None }
     }
 
     /// Time since the connection was opened.
@@ -284,6 +294,7 @@ impl<'a> Connection<'a> {
         let mut heartbeat = tokio::time::interval(Duration::from_millis(HEARTBEAT_MS));
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.session.conditions.mark_changed();
+        self.session.dataplane.mark_changed();
         let reporter = self.session.reporter.clone();
         let link = self.session.link.clone();
         let renewed = link.renewed();
@@ -306,6 +317,7 @@ impl<'a> Connection<'a> {
                     Ok(()) => self.conditions().await,
                     Err(_) => return ended("the agent stops".into()),
                 },
+                Ok(()) = self.session.dataplane.changed() => self.confirm_endpoints().await,
                 () = reporter.filled() => true,
                 () = &mut renewed => return ended("reconnecting with a renewed certificate".into()),
                 () = tokio::time::sleep_until(due), if waiting => self.batch().await,
@@ -352,6 +364,12 @@ impl<'a> Connection<'a> {
         self.send(v1::agent_message::Message::Conditions(conditions)).await
     }
 
+    async fn confirm_endpoints(&self) -> bool {
+        let is_understood = self.session.deregistrations.borrow().is_some();
+        let loaded = self.session.dataplane.borrow().as_ref().map_or(0, |status| status.endpoints.0);
+        !is_understood || self.send(v1::agent_message::Message::LoadedEndpoints(loaded)).await
+    }
+
     async fn batch(&mut self) -> bool {
         let Some(Batch { number, reports }) = self.session.reporter.lock().take() else { return true };
         self.pace.sent(self.now());
@@ -368,10 +386,15 @@ impl<'a> Connection<'a> {
                 Ok(set) => self.take_set(set),
                 Err(error) => tracing::error!(%error, "rejected assignments that cannot be decoded"),
             },
-            Some(Message::Endpoints(table)) => match EndpointTable::try_from(table) {
-                Ok(table) => self.take_table(table),
-                Err(error) => tracing::error!(%error, "rejected an endpoint table that cannot be decoded"),
-            },
+            Some(Message::Endpoints(table)) => self.take_table(table.try_into()),
+            Some(Message::EndpointChanges(changes)) => {
+                let Some(mut table) = self.table.take() else { return };
+                self.take_table(EndpointChanges::try_from(changes).map(|changes| table.apply(changes)).map(|()| table));
+            }
+            Some(Message::Deregistrations(told)) => {
+                let told = told.waits_for.into_iter().map(|(task, nodes)| (TaskId(task), nodes.items));
+                self.session.deregistrations.send_replace(Some(told.collect()));
+            }
             Some(Message::Acknowledged(ack)) => {
                 if self.session.reporter.lock().acknowledged(ack.number) {
                     self.pace.acknowledged();
@@ -424,7 +447,10 @@ impl<'a> Connection<'a> {
     }
 
     /// Publishes the endpoint table, unless it is older than the current one.
-    fn take_table(&self, table: EndpointTable) {
+    fn take_table(&mut self, table: Result<EndpointTable, proto::convert::ConvertError>) {
+        self.table =
+            table.inspect_err(|error| tracing::error!(%error, "rejected endpoints that cannot be decoded")).ok();
+        let Some(table) = self.table.clone() else { return };
         self.session.endpoints.send_if_modified(|now| {
             let newer = may_replace(&table, now) && **now != table;
             if newer {

@@ -88,7 +88,9 @@ async fn begin() -> Test {
     let runtime = Arc::new(crate::runtime::docker::DockerRuntime::new("unix:///nowhere.sock"));
     let reporter = Reporter::default();
     let session = Session {
-        advertised: Default::default(),
+        advertised: watch::Sender::default().subscribe(),
+        dataplane: watch::channel(None).1,
+        deregistrations: watch::Sender::default(),
         servers: Vec::new(),
         logs: LogStreams::new(runtime, door.clone()),
         streams: mpsc::unbounded_channel().0,

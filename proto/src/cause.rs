@@ -8,6 +8,7 @@ pub const CHECK_FAILED: &str = "health check failed: ";
 pub const NOT_PULLED: &str = "cannot be pulled";
 pub const EXITED_WITH: &str = "exited with code ";
 pub const WAITS_FOR_NODE: &str = "waits for node";
+pub const STILL_REGISTERED: &str = "drains once it is out of the load balancing on ";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause<'a> {
@@ -20,6 +21,8 @@ pub enum Cause<'a> {
     Exit(i32),
     /// A service cannot be removed while it has a task on a lost node.
     LostNode,
+    /// A stopping task waits for nodes that still send it connections.
+    StillRegistered,
     Other,
 }
 
@@ -30,6 +33,7 @@ impl Cause<'_> {
             Some(output) => Cause::CheckFailed(output),
             None if message.starts_with(POST_START) => Cause::PostStart,
             None if message.starts_with(WAITS_FOR_NODE) => Cause::LostNode,
+            None if message.starts_with(STILL_REGISTERED) => Cause::StillRegistered,
             None if message.contains(NOT_PULLED) => Cause::ImagePull,
             None => code.map_or(Cause::Other, Cause::Exit),
         }

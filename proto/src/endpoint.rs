@@ -2,12 +2,15 @@
 //!
 //! Projected from State by the server; each node lays its own view of its own tasks over it.
 
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
-use crate::assignment::NodeNetwork;
 use crate::id::{NodeId, ServiceKey, ServiceName, Slot, TaskId};
+use crate::overlay::OverlayNode;
 use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
 use crate::spec::{EndpointMode, Protocol};
@@ -23,9 +26,10 @@ pub struct EndpointTable {
     pub epoch: Epoch,
     /// The State it was projected from.
     pub revision: Revision,
-    /// Every service, also one without endpoints: its name exists.
+    /// Every service, also one without endpoints: its name exists. Versions of the map share what they have in
+    /// common, so a copy or a comparison costs only what differs.
     #[serde(with = "entries")]
-    pub services: BTreeMap<ServiceKey, ServiceEndpoints>,
+    pub services: OrdMap<ServiceKey, Arc<ServiceEndpoints>>,
     /// `None` from servers of the first release.
     #[serde(default)]
     pub ranges: Option<Ranges>,
@@ -40,36 +44,53 @@ impl EndpointTable {
         let all = self.services.values().flat_map(|s| &s.endpoints);
         all.filter(|e| e.node == node).map(|e| e.incarnation).max().unwrap_or(0)
     }
-}
 
-/// What other nodes need to know to reach a node's containers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct OverlayNode {
-    pub id: NodeId,
-    pub name: String,
-    pub network: NodeNetwork,
-    /// Where its tunnels end; `None` if it has no IPv4 address, or an agent of the first release.
-    pub address: Option<Ipv4Addr>,
-    pub up: bool,
-}
+    /// The services that were added, changed or removed.
+    pub fn changed_since<'a>(&'a self, old: &'a EndpointTable) -> impl Iterator<Item = &'a ServiceKey> {
+        old.services.diff(&self.services).map(|item| match item {
+            DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => key,
+        })
+    }
 
-impl OverlayNode {
-    /// The end of tunnels to this node, or why it has none. Tunnels are not encrypted, so they stay on private networks:
-    /// those of RFC 1918, and 100.64.0.0/10, which mesh VPNs use.
-    pub fn tunnel_address(&self) -> Result<Ipv4Addr, String> {
-        let name = &self.name;
-        match self.address {
-            Some(address) if address.is_private() || matches!(address.octets(), [100, 64..128, ..]) => Ok(address),
-            Some(address) => Err(format!(
-                "{name} has the public address {address}; start its agent with --advertise-ip of a private network or VPN"
-            )),
-            None => Err(format!(
-                "{name} has no IPv4 address for tunnels; upgrade its agent, or start it with --advertise-ip"
-            )),
+    pub fn changes_since(&self, old: &EndpointTable) -> EndpointChanges {
+        let (mut services, mut removed) = (OrdMap::new(), Vec::new());
+        for key in self.changed_since(old) {
+            match self.services.get(key) {
+                Some(service) => drop(services.insert(key.clone(), Arc::clone(service))),
+                None => removed.push(key.clone()),
+            }
+        }
+        let same_nodes = self.nodes == old.nodes;
+        let nodes = if same_nodes { Vec::new() } else { self.nodes.clone() };
+        EndpointChanges { changed: EndpointTable { services, nodes, ..*self }, removed, same_nodes }
+    }
+
+    /// Turns the table that the changes were taken against into the one they were taken from.
+    pub fn apply(&mut self, EndpointChanges { changed, removed, same_nodes }: EndpointChanges) {
+        (self.epoch, self.revision, self.ranges) = (changed.epoch, changed.revision, changed.ranges);
+        self.services.extend(changed.services);
+        for key in &removed {
+            self.services.remove(key);
+        }
+        if !same_nodes {
+            self.nodes = changed.nodes;
         }
     }
 }
+
+/// The difference between two tables.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EndpointChanges {
+    /// The new table without the services that are as before.
+    pub changed: EndpointTable,
+    pub removed: Vec<ServiceKey>,
+    /// The nodes are as before, and left out.
+    pub same_nodes: bool,
+}
+
+/// For each draining task of a node, the names of the nodes that may still send it new connections.
+pub type Deregistrations = BTreeMap<TaskId, Vec<String>>;
 
 /// One service's endpoints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -158,19 +179,23 @@ pub enum EndpointState {
 }
 
 /// Maps whose keys are structs travel as lists of pairs.
-pub mod entries {
+mod entries {
+    use imbl::OrdMap;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-    use std::collections::BTreeMap;
 
-    /// A map as a list of pairs.
-    pub fn serialize<K: Serialize, V: Serialize, S: Serializer>(map: &BTreeMap<K, V>, s: S) -> Result<S::Ok, S::Error> {
+    pub(super) fn serialize<K: Serialize + Ord, V: Serialize, S: Serializer>(
+        map: &OrdMap<K, V>,
+        s: S,
+    ) -> Result<S::Ok, S::Error> {
         s.collect_seq(map.iter())
     }
 
-    /// A list of pairs as a map.
-    pub fn deserialize<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>, D: Deserializer<'de>>(
-        d: D,
-    ) -> Result<BTreeMap<K, V>, D::Error> {
+    pub(super) fn deserialize<'de, K, V, D>(d: D) -> Result<OrdMap<K, V>, D::Error>
+    where
+        K: Deserialize<'de> + Ord + Clone,
+        V: Deserialize<'de> + Clone,
+        D: Deserializer<'de>,
+    {
         Ok(Vec::<(K, V)>::deserialize(d)?.into_iter().collect())
     }
 }

@@ -47,6 +47,12 @@ pub enum HelloProblem {
 pub const IMAGES: &str = "images";
 /// Feature flag: the agent serves the streams of `tasks.proto`.
 pub const STREAMS: &str = "streams";
+/// Feature flag of a session: the endpoint table travels as changes, and nodes confirm that they have loaded it.
+pub const ENDPOINT_CHANGES: &str = "endpoint-changes";
+
+pub fn has_feature(hello: Option<&v1::Hello>, feature: &str) -> bool {
+    hello.is_some_and(|hello| hello.features.iter().any(|f| f == feature))
+}
 
 /// Builds this program's hello message.
 ///

@@ -23,6 +23,7 @@ pub mod names;
 pub mod needs;
 pub mod node;
 pub mod open_files;
+pub mod overlay;
 pub mod peer;
 pub mod ranges;
 mod redacted;

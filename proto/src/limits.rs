@@ -71,6 +71,8 @@ pub const POST_START_MAX_MS: u64 = 3_600_000;
 /// How long a replaced task is out of service discovery before it is stopped. Cached DNS answers live for a second, and
 /// connections based on them must still succeed.
 pub const DRAIN_DEFAULT_MS: u64 = 2_000;
+/// The longest that a drain waits for all nodes to take its task out: one node that hangs must not stop every update.
+pub const DEREGISTRATION_MAX_MS: u64 = 30_000;
 /// How long a new task must stay ready before its slot counts as updated (Swarm's `monitor`).
 pub const UPDATE_MONITOR_DEFAULT_MS: u64 = 5_000;
 /// How long a new task of an update may take to become ready after starting; `start_period` is added.

@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::id::{NodeId, ServiceKey, TaskId};
+use crate::overlay::WireguardInfo;
 use crate::spec::PortSpec;
 
 /// Feature of an agent: it honours `Desired::Prepare`.
 pub const FEATURE_PREPARE: &str = "prepare";
 /// Agent feature: it connects its containers with those of other nodes.
 pub const FEATURE_OVERLAY: &str = "overlay";
+/// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.
+pub const FEATURE_ENCRYPT: &str = "encrypt";
 
 /// A node's identity, versions and capacity, also called its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,8 @@ pub struct NodeInfo {
     pub labels: BTreeMap<String, String>,
     /// Optional features and granted permissions. The scheduler skips nodes that lack one that a task needs.
     pub features: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wireguard: Option<WireguardInfo>,
 }
 
 /// Node-level status that does not belong to any one task.

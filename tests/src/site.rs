@@ -274,6 +274,7 @@ pub fn node_info(id: NodeId, hostname: impl Into<String>) -> NodeInfo {
         addresses: Vec::new(),
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
+        wireguard: None,
     }
 }
 

@@ -107,6 +107,7 @@ impl Cluster {
                     addresses: Vec::new(),
                     labels: BTreeMap::new(),
                     features: ["prepare".to_owned()].into(),
+                    wireguard: None,
                 },
             });
         }

@@ -3,13 +3,14 @@
 //! Persisted across agent restarts, except for fields marked `skip`. `fold` updates it from observed containers;
 //! `task_state` decides the next step.
 
+mod deregistration;
 mod fold;
 mod post_start;
 
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::cause::CHECK_FAILED;
 use proto::id::TaskId;
-use proto::limits::RESTART_BACKOFF_RESET_MS;
+use proto::limits::{DEREGISTRATION_MAX_MS, RESTART_BACKOFF_RESET_MS};
 use proto::revision::{Epoch, Revision, Time, Wall};
 use proto::spec::{HealthCheck, RestartPolicy};
 use proto::task_state::{Health, Phase, TaskStatus};
@@ -121,6 +122,8 @@ pub struct TaskMemory {
 pub struct Stopping {
     /// When the endpoint left service discovery; `None` if it was not ready, so there is nothing to drain.
     pub drains_since: Option<Time>,
+    /// Whether other nodes may still send it connections; `None` if nobody keeps track of that.
+    pub is_registered: Option<bool>,
 }
 
 /// Backoff state of an operation that is retried until it succeeds.
@@ -378,7 +381,8 @@ impl TaskMemory {
     /// When the drain ends and the stop signal may be sent; `None` if there is no drain.
     pub fn drained_at(&self, assignment: &Assignment) -> Option<Time> {
         let longer_ms = if self.connected { assignment.drain_max_ms } else { 0 };
-        self.stopping?.drains_since.map(|since| since.after_ms(assignment.drain_ms.max(longer_ms)))
+        let waits_ms = if self.is_registered() { DEREGISTRATION_MAX_MS } else { 0 };
+        self.stopping?.drains_since.map(|since| since.after_ms(waits_ms).after_ms(assignment.drain_ms.max(longer_ms)))
     }
 
     /// When the failure count resets, provided that the task stays ready.

@@ -76,9 +76,12 @@ async fn exchange(
     let send = async {
         outgoing.write_all(&line(&ControlRequest::Attach { program: program.to_owned() })?).await?;
         plans.mark_changed();
+        let mut sent = Arc::default();
         while plans.changed().await.is_ok() {
             let Some(plan) = plans.borrow_and_update().clone() else { continue };
-            outgoing.write_all(&line(&ControlRequest::Plan(plan))?).await?;
+            let rest = Box::new(NetworkPlan { table: Arc::default(), ..(*plan).clone() });
+            outgoing.write_all(&line(&ControlRequest::Plan(rest, plan.table.changes_since(&sent)))?).await?;
+            sent = Arc::clone(&plan.table);
         }
         Ok(())
     };

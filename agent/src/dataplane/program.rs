@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Parser;
+use proto::endpoint::EndpointTable;
 use sd_notify::NotifyState;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -26,6 +27,7 @@ use super::{client, handover, server};
 use crate::network::kernel::{self, Kernel};
 use crate::network::plan::NetworkPlan;
 use crate::network::sockets::{NamedSockets, Sockets};
+use crate::network::wireguard::{Launcher, process as wireguard};
 
 const PLAN_FILE: &str = "plan.json";
 /// Least time between two writes of the plan.
@@ -43,6 +45,9 @@ struct DataplaneArgs {
     /// End the running data plane and remove its rules and routes; stop the agent first
     #[arg(long)]
     remove: bool,
+    /// Be the user-space WireGuard of this device instead
+    #[arg(long, value_name = "DEVICE", hide = true)]
+    wireguard: Option<String>,
 }
 
 /// Whether this process was started as the data plane.
@@ -52,6 +57,9 @@ pub fn is_called() -> bool {
 
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     let args = DataplaneArgs::parse_from(words);
+    if let Some(device) = &args.wireguard {
+        return crate::process::exit_code(wireguard::run(device));
+    }
     proto::journal::open("info");
     proto::open_files::raise_limit();
     // Ctrl-C on the agent's terminal must not end this process. Fails for a process that a shell started, as it should.
@@ -66,8 +74,10 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
 /// Ends the data plane, and removes what it has put into the kernel.
 pub async fn remove(dir: &DataplaneDir) -> io::Result<()> {
     client::stop(dir).await?;
-    if let Some(NetworkPlan { cluster, network, bridge: Some(bridge), .. }) = saved_plan(dir) {
-        kernel::remove(cluster, &network, &bridge)?;
+    if let Some(plan) = saved_plan(dir)
+        && let Some(bridge) = &plan.bridge
+    {
+        kernel::remove(&plan, bridge)?;
         std::fs::remove_file(dir.file(PLAN_FILE))?;
     }
     Ok(())
@@ -104,7 +114,8 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
 
     let (has_plan, plan) = (plan.is_some(), watch::Sender::new(plan.map(Arc::new)));
     let (report, mut status) = watch::channel(None);
-    let serving = server::serve(plan.subscribe(), report, Some(Kernel::default()), sockets.clone(), stop.clone());
+    let kernel = Kernel::new(Launcher { dir: dir.path(), program: "/proc/self/exe".into(), called: PROGRAM_NAME });
+    let serving = server::serve(plan.subscribe(), report, Some(kernel), sockets.clone(), stop.clone());
     let serving = tokio::spawn(serving);
     status.wait_for(|status| status.is_some() || !has_plan).await?;
     // There may be no service manager, and the file is only for people.
@@ -167,7 +178,7 @@ impl Dataplane {
                 // The caller knows that the ports are free when this connection closes.
                 std::future::pending().await
             }
-            ControlRequest::Plan(_) => Err(io::ErrorKind::InvalidData.into()),
+            ControlRequest::Plan(..) => Err(io::ErrorKind::InvalidData.into()),
         }
     }
 
@@ -185,14 +196,17 @@ impl Dataplane {
         let (from_agent, mut to_agent) = tokio::io::split(stream);
         let receive = async {
             let mut lines = BufReader::new(from_agent).lines();
+            let mut table = EndpointTable::default();
             while let Some(text) = lines.next_line().await? {
-                let ControlRequest::Plan(plan) = serde_json::from_str(&text)? else { continue };
+                let ControlRequest::Plan(plan, changes) = serde_json::from_str(&text)? else { continue };
+                table.apply(changes);
+                let plan = NetworkPlan { table: Arc::new(table.clone()), ..*plan };
                 let _not_in_handover = self.frozen.lock().await;
                 let plan = match &*self.plan.borrow() {
-                    Some(previous) => Arc::new(Arc::unwrap_or_clone(plan).following(previous)),
+                    Some(previous) => plan.following(previous),
                     None => plan,
                 };
-                self.plan.send_replace(Some(plan));
+                self.plan.send_replace(Some(Arc::new(plan)));
             }
             Ok(())
         };
@@ -225,8 +239,10 @@ impl Dataplane {
         let mut plans = self.plan.subscribe();
         plans.mark_changed();
         while plans.changed().await.is_ok() {
+            let begun = std::time::Instant::now();
             self.save_plan().await;
-            tokio::time::sleep(SAVE_EVERY).await;
+            // The plan is written whole, so a large one less often.
+            tokio::time::sleep((begun.elapsed() * 20).clamp(SAVE_EVERY, SAVE_EVERY * 10)).await;
         }
     }
 

@@ -9,11 +9,12 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
+use proto::endpoint::EndpointChanges;
 use proto::id::TaskId;
 use proto::node::ForwardStatus;
 use proto::ranges::Ranges;
+use proto::revision::Revision;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
@@ -29,7 +30,8 @@ pub(super) enum ControlRequest {
     Attach {
         program: PathBuf,
     },
-    Plan(Arc<NetworkPlan>),
+    /// A plan with an empty table, and how its table differs from the previous one of this connection.
+    Plan(Box<NetworkPlan>, EndpointChanges),
     /// A successor asks for the plan and the sockets.
     TakeOver,
     Stop,
@@ -40,6 +42,8 @@ pub(super) enum ControlRequest {
 #[serde(default)]
 pub struct DataplaneStatus {
     pub forwards: Vec<ForwardStatus>,
+    /// The endpoint table that is in effect.
+    pub endpoints: Revision,
     /// Tasks whose rules are in the kernel.
     pub tasks: BTreeSet<TaskId>,
     /// Tasks that get no new connections.
@@ -75,8 +79,12 @@ impl DataplaneDir {
         Ok(DataplaneDir { agent_dir, handle: File::open(path)? })
     }
 
+    pub fn path(&self) -> PathBuf {
+        self.agent_dir.join("dataplane")
+    }
+
     pub(super) fn file(&self, name: &str) -> PathBuf {
-        self.agent_dir.join("dataplane").join(name)
+        self.path().join(name)
     }
 
     /// By way of the open directory, because a socket's path may have only 107 bytes.

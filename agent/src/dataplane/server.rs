@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -34,14 +34,20 @@ pub async fn serve(
     let mut resolver = Resolver::new(zone.subscribe(), sockets.clone(), stop.clone());
     let mut forwarder =
         Forwarder::new(zone.subscribe(), Dialer(return_path.subscribe()), sockets.clone(), stop.clone());
+    let kernel = kernel.map(|kernel| Arc::new(Mutex::new(kernel)));
     let mut rules =
         Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None, overlap: None };
     let mut current: Option<Arc<NetworkPlan>> = None;
     loop {
         let latest = plans.borrow_and_update().clone();
         if let Some(plan) = latest {
-            if current.replace(Arc::clone(&plan)).is_none_or(|before| !Arc::ptr_eq(&before, &plan)) {
-                zone.send_replace(Arc::new(plan.zone()));
+            let before = current.replace(Arc::clone(&plan));
+            if before.as_ref().is_some_and(|before| before.node != plan.node) {
+                zone.send_replace(Arc::default());
+            }
+            if before.is_none_or(|before| !Arc::ptr_eq(&before, &plan)) {
+                // In place: readers only borrow the zone.
+                zone.send_modify(|zone| plan.update_zone(Arc::make_mut(zone)));
             }
             let zone = Arc::clone(&zone.borrow());
             // Rules before ports: a successor must not accept clients before it can pass their addresses on.
@@ -66,7 +72,7 @@ pub async fn serve(
 
 /// The kernel's part of the work, and what is reported of it.
 struct Rules {
-    kernel: Option<Kernel>,
+    kernel: Option<Arc<Mutex<Kernel>>>,
     return_path: watch::Sender<Option<ReturnPath>>,
     status: DataplaneStatus,
     repairs: u64,
@@ -76,11 +82,15 @@ struct Rules {
 
 impl Rules {
     async fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: Arc<Zone>) -> DataplaneStatus {
-        let Some(mut kernel) = self.kernel.take() else { return DataplaneStatus::default() };
-        let wanted = Arc::clone(plan);
-        let work = tokio::task::spawn_blocking(move || (kernel.reconcile(&wanted, &zone), kernel));
-        let (outcome, kernel) = work.await.unwrap_or_else(|panic| (Err(panic.into()), Kernel::default()));
-        self.kernel = Some(kernel);
+        let Some(kernel) = self.kernel.clone() else {
+            return DataplaneStatus { endpoints: plan.table.revision, ..DataplaneStatus::default() };
+        };
+        let (mut kernel, wanted) = (kernel.lock_owned().await, Arc::clone(plan));
+        let work = tokio::task::spawn_blocking(move || kernel.reconcile(&wanted, &zone));
+        let outcome = work.await.unwrap_or_else(|panic| Err(panic.into()));
+        if outcome.is_ok() {
+            self.status.endpoints = plan.table.revision;
+        }
         match outcome {
             Ok(Some(done)) => self.loaded(plan, &done),
             Ok(None) => {}

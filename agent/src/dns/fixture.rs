@@ -1,6 +1,5 @@
 //! A small cluster for the tests of names and of published ports.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use proto::endpoint::EndpointState::{self, Draining, Ready, Starting};
@@ -65,7 +64,7 @@ pub(crate) fn table() -> EndpointTable {
         ("blog/web", http, vec![endpoint(9, 1, "10.210.2.9 fd00::9", Ready)]),
         ("web/1", vec![], vec![endpoint(10, 1, "10.210.2.10", Ready)]),
     ];
-    let services: BTreeMap<_, _> = services
+    let services = services
         .into_iter()
         .map(|(name, ports, endpoints)| {
             (key(name), ServiceEndpoints { ports, endpoints, ..ServiceEndpoints::default() })
@@ -88,5 +87,5 @@ pub(crate) fn service_of(name: &str, endpoints: &[(&str, EndpointState)]) -> End
     let endpoints =
         (1_u32..).zip(endpoints).map(|(n, (address, state))| endpoint(n.into(), n, address, *state)).collect();
     let service = ServiceEndpoints { endpoints, ..ServiceEndpoints::default() };
-    EndpointTable { services: BTreeMap::from([(key(name), service)]), ..EndpointTable::default() }
+    EndpointTable { services: [(key(name), service)].into_iter().collect(), ..EndpointTable::default() }
 }

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 /// Maps a name or alias to the service's index in the zone.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Names {
     /// Names of one label.
     short: HashMap<Box<[u8]>, usize>,
@@ -18,11 +18,6 @@ impl Names {
     pub(super) fn insert(&mut self, name: &str, service: usize) {
         let names = if name.contains('.') { &mut self.long } else { &mut self.short };
         names.entry(name.as_bytes().into()).or_insert(service);
-    }
-
-    pub(super) fn get(&self, name: &str) -> Option<usize> {
-        let names = if name.contains('.') { &self.long } else { &self.short };
-        names.get(name.as_bytes()).copied()
     }
 
     /// Matches a suffix of `labels` to a service. Returns its index and the number of labels before the suffix.

@@ -18,7 +18,7 @@ pub const ANSWER_RECORDS_MAX: usize = 1_000;
 /// `tasks.SERVICE` resolves to all running tasks, ready or not.
 const TASKS_LABEL: &[u8] = b"tasks";
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Service {
     pub(super) project: Box<[u8]>,
     /// Aliases for other services (Compose `links`), visible only to this service's tasks.
@@ -33,8 +33,7 @@ pub struct Service {
     states: HashMap<IpAddr, EndpointState>,
     /// The service address, if the name resolves to that instead of the endpoints.
     vip: Option<Addresses>,
-    /// Indexes into the zone's networks.
-    pub(super) networks: Vec<usize>,
+    pub(super) networks: Vec<String>,
     /// Its tasks must not resolve outside names.
     pub(super) is_internal: bool,
     /// An update is replacing a task of it on this node, so clients should wait longer for an endpoint.
@@ -46,14 +45,14 @@ pub struct Service {
 }
 
 /// A subset of a service's tasks.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Members {
     addresses: Addresses,
     slots: Vec<u32>,
 }
 
 /// The DNS name and addresses of one replica slot.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct SlotName {
     pub(super) name: Name,
     pub(super) addresses: Addresses,
@@ -61,7 +60,7 @@ pub struct SlotName {
 }
 
 /// Addresses by family, in the order of slots.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Addresses {
     pub v4: Vec<Ipv4Addr>,
     pub v6: Vec<Ipv6Addr>,
@@ -115,6 +114,7 @@ impl Service {
             ports: from.ports.clone(),
             vip: vip.map(|address| Addresses { v4: vec![address], v6: Vec::new() }),
             is_internal: from.network.internal,
+            networks: from.network.names().map(str::to_owned).collect(),
             lost: from.network.on_lost_nodes.iter().copied().map(IpAddr::V4).collect(),
             ..Service::default()
         }

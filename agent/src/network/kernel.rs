@@ -8,7 +8,6 @@ use std::sync::Arc;
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
-use proto::id::ClusterId;
 
 use super::conntrack;
 use super::nftables::{self, Table};
@@ -16,12 +15,15 @@ use super::overlay::{Overlay, Tunnel, smallest_mtu};
 use super::plan::{NetworkPlan, link_local};
 use super::routes::{self, NetDevice};
 use super::ruleset::{FORWARDER_MARK, Ruleset, ruleset, table_names};
+use super::service_elements::ServiceElements;
 use super::vxlan;
+use super::wireguard::{self, Launcher};
 use crate::dns::zone::Zone;
 
 /// What was last put into the kernel.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Kernel {
+    elements: ServiceElements,
     loaded: Option<(RuleInputs, Ruleset)>,
     overlay: Overlay,
     /// Why the tunnels could not be set up. The node works without them.
@@ -48,6 +50,11 @@ pub struct Reconciled {
 }
 
 impl Kernel {
+    pub fn new(wireguard: Launcher) -> Kernel {
+        let (elements, overlay) = (ServiceElements::default(), Overlay::new(wireguard));
+        Kernel { elements, loaded: None, overlay, overlay_failure: None, verified: 0 }
+    }
+
     /// Returns `None` while the bridge does not exist. Runs no program unless the plan or the host's ruleset changed.
     pub fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone) -> io::Result<Option<Reconciled>> {
         let Some(bridge) = plan.bridge.as_deref().map(routes::link_named).transpose()?.flatten() else {
@@ -80,7 +87,7 @@ impl Kernel {
     /// Returns whether the tables had been tampered with.
     fn reconcile_rules(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone, bridge: &NetDevice) -> io::Result<bool> {
         let generation = nftables::generation()?;
-        let is_damaged = |rules: &Ruleset| generation != self.verified && !rules.tables.iter().all(Table::is_loaded);
+        let is_damaged = |rules: &Ruleset| generation != self.verified && !rules.iter().all(Table::is_loaded);
         let was_damaged = self.loaded.take_if(|(_, rules)| is_damaged(rules)).is_some();
         self.verified = generation;
         let tunnels = &self.overlay.tunnels;
@@ -91,23 +98,27 @@ impl Kernel {
         {
             return Ok(false);
         }
-        let wanted = ruleset(plan, zone, &format!("\"{}\"", bridge.name), &bridge.mac, tunnels);
         // Taken out, so that after a failure the next call loads everything.
-        let old = self.loaded.take().filter(|(old, ..)| old.plan.network == plan.network).map(|(_, rules)| rules);
+        let old = self.loaded.take().filter(|(old, _)| (old.plan.node, old.plan.network) == (plan.node, plan.network));
+        let old = old.map(|(_, rules)| rules);
+        if old.is_none() {
+            self.elements = ServiceElements::default();
+        }
+        let lost_endpoint = self.elements.update(plan, zone, tunnels);
+        let wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
         let script: String = match &old {
-            Some(old) => wanted.tables.iter().zip(&old.tables).map(|(new, old)| new.changes_since(old)).collect(),
-            None => wanted.tables.iter().filter(|table| !table.is_loaded()).map(Table::load).collect(),
+            Some(old) => wanted.iter().zip(old).map(|(new, old)| new.changes_since(old)).collect(),
+            None => wanted.iter().filter(|table| !table.is_loaded()).map(Table::load).collect(),
         };
         if !script.is_empty() {
             nftables::run(&script)?;
             self.verified = generation.wrapping_add(1);
         }
         if let Some(ranges) = plan.table.ranges
-            && old.is_none_or(|old| !old.backends.is_subset(&wanted.backends))
+            && (old.is_none() || lost_endpoint)
         {
-            let is_stale = |dialled, endpoint| {
-                ranges.services.contains(dialled) && !wanted.backends.contains(&(dialled, endpoint))
-            };
+            let is_stale =
+                |dialled, endpoint| ranges.services.contains(dialled) && !self.elements.leads_to(dialled, endpoint);
             if let Err(error) = conntrack::delete_stale(is_stale) {
                 tracing::warn!(%error, "cannot delete conntrack entries; UDP clients may keep sending to a removed task");
             }
@@ -164,8 +175,8 @@ pub fn check_host() -> Result<(), String> {
     // Addresses for documentation; nothing is committed.
     let network = NodeNetwork { subnet: [192, 0, 2, 0].into(), prefix: 24, gateway: [192, 0, 2, 1].into() };
     let plan = NetworkPlan::empty(network);
-    let sample = ruleset(&plan, &Zone::default(), "none0", "02:00:00:00:00:01", &[]);
-    let script: String = sample.tables.iter().map(Table::load).collect();
+    let sample = ruleset(&plan, &Zone::default(), &ServiceElements::default(), ["none0", "02:00:00:00:00:01"], &[]);
+    let script: String = sample.iter().map(Table::load).collect();
     nftables::generation().and_then(|_| nftables::dry_run(&script)).map_err(|error| advice(&error))
 }
 
@@ -184,8 +195,9 @@ pub fn advice(error: &io::Error) -> String {
 }
 
 /// Removes the node's tunnels, tables, routes and routing rules.
-pub fn remove(cluster: ClusterId, network: &NodeNetwork, bridge: &str) -> io::Result<()> {
-    vxlan::remove(cluster)?;
-    nftables::run(&table_names(network).map(|table| nftables::removal(&table)).concat())?;
+pub fn remove(plan: &NetworkPlan, bridge: &str) -> io::Result<()> {
+    vxlan::remove(plan.cluster)?;
+    wireguard::remove(plan.node)?;
+    nftables::run(&table_names(&plan.network).map(|table| nftables::removal(&table)).concat())?;
     routes::remove_all(bridge)
 }

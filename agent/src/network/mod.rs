@@ -1,7 +1,7 @@
 //! The node's network: service addresses and separation in the kernel, and published ports.
 //!
 //! `ruleset` decides what the kernel should hold and `kernel` makes it so, through `nftables`, `routes` and `conntrack`.
-//! `overlay` connects the nodes, through `vxlan`, and tests the tunnels with `peer_probe`.
+//! `overlay` connects the nodes, through `vxlan` and `wireguard`; `peer_probe` tests the tunnels, `tunnel_problem` words it.
 //! `namespace` sets up each container's side. The bridge itself is Docker's. `dataplane` runs all of this.
 
 pub mod connections;
@@ -16,5 +16,8 @@ pub mod peer_probe;
 pub mod plan;
 mod routes;
 pub mod ruleset;
+pub mod service_elements;
 pub mod sockets;
+mod tunnel_problem;
 mod vxlan;
+pub mod wireguard;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Seek, Write};
 use std::process::Command;
 
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use netlink_packet_netfilter::nftables::{GenAttribute, GenMessage, NfTablesMessage};
 use netlink_packet_netfilter::{NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily};
 use proto::digest::short_hash;
@@ -25,8 +27,11 @@ pub struct Table {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Set {
     kind: &'static str,
-    elements: BTreeMap<String, String>,
+    elements: Elements,
 }
+
+/// Versions share what they have in common, so comparing two costs only what differs.
+pub(super) type Elements = OrdMap<String, String>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Chain {
@@ -47,7 +52,11 @@ impl Table {
     }
 
     pub(super) fn map(&mut self, name: &str, kind: &'static str, pairs: impl IntoIterator<Item = (String, String)>) {
-        self.sets.insert(name.to_owned(), Set { kind, elements: pairs.into_iter().collect() });
+        self.elements(name, kind, pairs.into_iter().collect());
+    }
+
+    pub(super) fn elements(&mut self, name: &str, kind: &'static str, elements: Elements) {
+        self.sets.insert(name.to_owned(), Set { kind, elements });
     }
 
     /// `rules` has one rule a line.
@@ -83,13 +92,8 @@ impl Table {
         }
         let empty = Set::default();
         for (name, set) in &self.sets {
-            let before = old.sets.get(name).unwrap_or(&empty);
-            let pair = |(key, value): (&String, &String)| match value.as_str() {
-                "" => key.clone(),
-                value => format!("{key} : {value}"),
-            };
-            let deleted: Vec<String> = before.not_in(set).map(|(key, _)| key.clone()).collect();
-            for (verb, elements) in [("delete", deleted), ("add", set.not_in(before).map(pair).collect())] {
+            let [deleted, added] = set.changes_since(old.sets.get(name).unwrap_or(&empty));
+            for (verb, elements) in [("delete", deleted), ("add", added)] {
                 if !elements.is_empty() {
                     script += &format!("{verb} element {table} {name} {{ {} }}\n", elements.join(", "));
                 }
@@ -112,7 +116,7 @@ impl Table {
 
     fn matches(&self, listing: &Value) -> bool {
         let mut rules: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        let mut sets: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
+        let mut sets: BTreeMap<String, Elements> = BTreeMap::new();
         for object in items(&listing["nftables"]) {
             if let Some(rule) = object.get("rule") {
                 rules.entry(text(&rule["chain"])).or_default().push(text(&rule["comment"]));
@@ -135,8 +139,18 @@ impl Set {
         if self.kind.contains(':') { "map" } else { "set" }
     }
 
-    fn not_in<'a>(&'a self, other: &'a Set) -> impl Iterator<Item = (&'a String, &'a String)> {
-        self.elements.iter().filter(|(key, value)| other.elements.get(*key) != Some(value))
+    /// The keys to delete, and the elements to add.
+    fn changes_since(&self, old: &Set) -> [Vec<String>; 2] {
+        let (mut deleted, mut added) = (Vec::new(), Vec::new());
+        for change in old.elements.diff(&self.elements) {
+            if let DiffItem::Remove(key, _) | DiffItem::Update { old: (key, _), .. } = change {
+                deleted.push(key.clone());
+            }
+            if let DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } = change {
+                added.push(if value.is_empty() { key.clone() } else { format!("{key} : {value}") });
+            }
+        }
+        [deleted, added]
     }
 }
 

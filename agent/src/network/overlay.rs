@@ -4,24 +4,29 @@
 //! them without reading back some thousand entries. `kernel` calls this, and loads the rules that go with it.
 
 use std::io;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
-use proto::endpoint::OverlayNode;
+use proto::overlay::{OverlayNode, Transport};
 
 use super::peer_probe::{PeerProbe, TunnelHealth};
 use super::plan::NetworkPlan;
 use super::routes::{self, NetDevice};
+use super::tunnel_problem::{Evidence, describe};
 use super::vxlan::{self, CONTAINER_MTU, OVERHEAD_BYTES, UDP_PORT, Vxlan};
+use super::wireguard::config::{Peer, Peers};
+use super::wireguard::{self, Launcher, Wanted, Wireguard, inner_address};
 
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 /// Tunnels whose entries are written again with each probe.
 const REWRITTEN: usize = 16;
 /// What every IPv4 link carries.
 const MTU_MIN: u32 = 576;
+/// Where packets end that must be encrypted while WireGuard does not work.
+const LOOPBACK_INDEX: u32 = 1;
 /// Marks connections that another node's forwarder opened from a client's address; the bits outside the mask name that node.
 pub(super) const ENTRY_MARK: u32 = 0x5900_0000;
 pub(super) const ENTRY_MASK: u32 = 0xff00_0000;
@@ -30,11 +35,12 @@ pub(super) const ENTRY_MASK: u32 = 0xff00_0000;
 pub struct Tunnel {
     pub network: NodeNetwork,
     pub host: Ipv4Addr,
+    pub transport: Transport,
     pub mtu: u32,
     pub health: TunnelHealth,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Overlay {
     pub(super) tunnels: Vec<Tunnel>,
     /// The nodes that `tunnels` was worked out from, and when.
@@ -42,6 +48,9 @@ pub(super) struct Overlay {
     /// What was last written into the kernel; `None` before the first time.
     written: Option<Vec<Tunnel>>,
     device: Option<Device>,
+    wireguard: Wireguard,
+    /// Index of the WireGuard device, if one is needed, or why there is none.
+    encryption: Option<Result<u32, String>>,
     /// Which `REWRITTEN` tunnels are next.
     turn: usize,
 }
@@ -56,12 +65,31 @@ struct Device {
 }
 
 impl Tunnel {
+    /// One that works, over an ordinary Ethernet.
+    pub fn plain(network: NodeNetwork, host: Ipv4Addr) -> Tunnel {
+        let mtu = CONTAINER_MTU - OVERHEAD_BYTES;
+        Tunnel { network, host, transport: Transport::Plain, mtu, health: TunnelHealth::Works }
+    }
+
     pub(super) fn entry_mark(&self) -> u32 {
         ENTRY_MARK | u32::from(self.network.subnet) >> 8
     }
 }
 
 impl Overlay {
+    pub(super) fn new(launcher: Launcher) -> Overlay {
+        let wireguard = Wireguard::new(launcher);
+        Overlay {
+            tunnels: Vec::new(),
+            planned: None,
+            written: None,
+            device: None,
+            wireguard,
+            encryption: None,
+            turn: 0,
+        }
+    }
+
     /// Works out `tunnels` anew if the nodes have changed or a probe is due. Returns whether `write` should follow.
     pub(super) fn plan(&mut self, plan: &NetworkPlan) -> bool {
         if self.planned.as_ref().is_some_and(|(nodes, at)| *nodes == plan.table.nodes && at.elapsed() < PROBE_EVERY) {
@@ -69,13 +97,14 @@ impl Overlay {
         }
         self.planned = Some((plan.table.nodes.clone(), Instant::now()));
         self.device.iter_mut().for_each(|device| device.probe.receive());
-        let local = local_address(plan);
+        let own = own_node(plan);
         let tunnel = |peer: &OverlayNode| {
-            let host = peer.tunnel_address().ok().filter(|host| local.is_some_and(|local| local != *host))?;
+            let (host, transport) = own?.tunnel_to(peer).ok()?;
             let health = self.device.as_ref().map_or(TunnelHealth::Works, |d| d.probe.health(peer.network.gateway));
-            let mtu =
-                path_mtu(host).unwrap_or(CONTAINER_MTU).saturating_sub(OVERHEAD_BYTES).clamp(MTU_MIN, CONTAINER_MTU);
-            Some(Tunnel { network: peer.network, host, mtu, health })
+            let path = route_to(host).map_or(CONTAINER_MTU, |(_, mtu)| mtu);
+            let room = if transport == Transport::Plain { path } else { wireguard::inner_mtu(path) };
+            let mtu = room.saturating_sub(OVERHEAD_BYTES).clamp(MTU_MIN, CONTAINER_MTU);
+            Some(Tunnel { network: peer.network, host, transport, mtu, health })
         };
         self.tunnels = plan.table.nodes.iter().filter_map(tunnel).collect();
         true
@@ -84,8 +113,18 @@ impl Overlay {
     /// Puts the tunnels into the kernel, and probes them. Returns whether another program had removed something.
     pub(super) fn write(&mut self, plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
         let mut written = self.written.take();
+        let before = self.encryption.take();
+        self.encryption = self.write_wireguard(plan);
+        if self.encryption.is_none() && (before.is_some() || written.is_none()) {
+            wireguard::remove(plan.node)?;
+        }
+        let was_replaced =
+            matches!((&before, &self.encryption), (Some(Ok(old)), now @ Some(_)) if *now != Some(Ok(*old)));
+        if self.encryption.is_some() && self.encryption != before {
+            written = None;
+        }
         let (Some(local), Some(mtu), Some(ranges)) =
-            (local_address(plan), smallest_mtu(&self.tunnels), plan.table.ranges)
+            (self.local_address(plan), smallest_mtu(&self.tunnels), plan.table.ranges)
         else {
             if written.is_none_or(|tunnels| !tunnels.is_empty()) {
                 vxlan::remove(plan.cluster)?;
@@ -106,12 +145,17 @@ impl Overlay {
         if !is_plugged_in || written.is_none() {
             (device.vxlan, written) = (Vxlan::open(plan.cluster, bridge, local)?, None);
         }
-        let (mut repaired, written) = (!is_plugged_in, written.unwrap_or_default());
+        let (mut repaired, written) = (!is_plugged_in || was_replaced, written.unwrap_or_default());
         self.turn = (self.turn + 1) % self.tunnels.len().div_ceil(REWRITTEN);
         for (_, tunnel) in
             self.tunnels.iter().enumerate().filter(|(at, t)| at / REWRITTEN == self.turn || !written.contains(t))
         {
-            let was_missing = device.vxlan.put_peer(&tunnel.network, tunnel.host, tunnel.mtu)?;
+            let (host, via) = match (tunnel.transport, &self.encryption) {
+                (Transport::Plain, _) => (tunnel.host, None),
+                (_, Some(Ok(index))) => (inner_address(tunnel.network.gateway), Some(*index)),
+                _ => (inner_address(tunnel.network.gateway), Some(LOOPBACK_INDEX)),
+            };
+            let was_missing = device.vxlan.put_peer(&tunnel.network, host, via, tunnel.mtu)?;
             repaired |= was_missing && written.iter().any(|old| old.network == tunnel.network);
         }
         let placeholder = ranges.services.address();
@@ -130,24 +174,55 @@ impl Overlay {
         Ok(repaired)
     }
 
+    /// `None` if no tunnel is encrypted.
+    fn write_wireguard(&mut self, plan: &NetworkPlan) -> Option<Result<u32, String>> {
+        let peer = |tunnel: &Tunnel| {
+            let Transport::Encrypted { key, endpoint } = tunnel.transport else { return None };
+            Some((key, Peer { allowed: vec![inner_address(tunnel.network.gateway)], endpoint }))
+        };
+        let peers: Peers = self.tunnels.iter().filter_map(peer).collect();
+        let own = own_node(plan)?.wireguard.filter(|_| !peers.is_empty())?;
+        let wanted =
+            Wanted { node: plan.node, own, gateway: plan.network.gateway, containers: plan.containers(), peers };
+        Some(self.wireguard.reconcile(&wanted).map_err(|error| match error.kind() {
+            io::ErrorKind::AddrInUse => {
+                format!("cannot encrypt tunnels: UDP port {} is in use; choose another with --wireguard-port", own.port)
+            }
+            _ => format!("cannot encrypt tunnels: {error}"),
+        }))
+    }
+
+    /// What the VXLAN device sends from. WireGuard peers take only the inner address, so with any of them each route
+    /// chooses. Source NAT is no way out: it spoils the checksum of a packet that has another inside.
+    fn local_address(&self, plan: &NetworkPlan) -> Option<Ipv4Addr> {
+        if self.encryption.is_some() { Some(Ipv4Addr::UNSPECIFIED) } else { own_node(plan)?.address }
+    }
+
     /// What keeps this node from another that is up, and the remedy.
     pub(super) fn problem(&self, plan: &NetworkPlan) -> Option<String> {
-        let (nodes, own) = (&plan.table.nodes, plan.table.nodes.iter().find(|node| node.id == plan.node)?);
-        if let Some(why) = own.tunnel_address().err().filter(|_| nodes.len() > 1) {
-            return Some(format!("containers on this node cannot reach other nodes: {why}"));
+        let own = own_node(plan)?;
+        let peers = || plan.table.nodes.iter().filter(|node| node.up && node.id != own.id);
+        // A peer without an address says so itself, if its agent can.
+        let mut candidates = peers().filter(|peer| peer.address.is_some() || own.address.is_none());
+        if let Some(why) = candidates.find_map(|peer| own.tunnel_to(peer).err()) {
+            return Some(format!("containers on this node cannot reach all other nodes: {why}"));
+        }
+        if let Some(Err(why)) = &self.encryption {
+            return Some(why.clone());
         }
         self.tunnels.iter().filter(|tunnel| tunnel.health != TunnelHealth::Works).find_map(|tunnel| {
-            let name = &nodes.iter().find(|node| node.network == tunnel.network && node.up)?.name;
-            let (host, bytes) = (tunnel.host, tunnel.mtu + OVERHEAD_BYTES);
-            Some(match tunnel.health {
-                TunnelHealth::DropsLargePackets => format!(
-                    "small packets reach node {name}, but those of {bytes} bytes do not; lower the MTU of the route to {host}"
-                ),
-                _ => format!(
-                    "the tunnel to node {name} gets no answer; allow UDP port {UDP_PORT} between this host and {host}, and \
-                     ping on their bridges"
-                ),
-            })
+            let peer = peers().find(|node| node.network == tunnel.network)?;
+            describe(
+                own,
+                peer,
+                &Evidence {
+                    health: tunnel.health,
+                    route: route_to(tunnel.host),
+                    has_own_address: UdpSocket::bind((own.address?, 0)).is_ok(),
+                    had_handshake: peer.wireguard.is_some_and(|peer| self.wireguard.has_met(peer.public_key)),
+                    device: vxlan::device_name(plan.cluster),
+                },
+            )
         })
     }
 }
@@ -156,15 +231,15 @@ pub(super) fn smallest_mtu(tunnels: &[Tunnel]) -> Option<u32> {
     tunnels.iter().map(|tunnel| tunnel.mtu).min()
 }
 
-fn local_address(plan: &NetworkPlan) -> Option<Ipv4Addr> {
-    plan.table.nodes.iter().find(|node| node.id == plan.node)?.tunnel_address().ok()
+fn own_node(plan: &NetworkPlan) -> Option<&OverlayNode> {
+    plan.table.nodes.iter().find(|node| node.id == plan.node)
 }
 
-/// The MTU of the route to a host, with what the kernel has learned of the path. Sends nothing.
-fn path_mtu(host: Ipv4Addr) -> Option<u32> {
+/// Source address and MTU of the route to a host, with what the kernel has learned of the path. Sends nothing.
+fn route_to(host: Ipv4Addr) -> Option<(IpAddr, u32)> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect((host, UDP_PORT)).ok()?;
-    rustix::net::sockopt::ip_mtu(&socket).ok()
+    Some((socket.local_addr().ok()?.ip(), rustix::net::sockopt::ip_mtu(&socket).ok()?))
 }
 
 /// Replies to a client that came in by another node's published port go back to that node, not straight to the client.

@@ -1,78 +1,141 @@
 //! Pings other nodes' gateways through the tunnels, with a small packet and with one of the tunnel's full size.
 //!
+//! Pings are never left to the network card for their checksum, as TCP and UDP are. So a new tunnel also gets two
+//! datagrams to closed ports, one with offload and one without.
+//!
 //! The other kernel answers, so a node passes while its agent and its data plane are away. Never blocks.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
+use rustix::net::SendFlags;
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// Unanswered pings in a row after which a size counts as not passing.
 const MISSES_MAX: u32 = 3;
 /// Type 8, code 0, the checksum, our identifier, sequence 0. Zeros behind it leave the checksum as it is.
 const ECHO_REQUEST: [u8; 8] = [8, 0, 0xa0, 0x86, 0x57, 0x79, 0, 0];
+// ICMP type and code.
+const ECHO_REPLY: [u8; 2] = [0, 0];
+const PORT_UNREACHABLE: [u8; 2] = [3, 3];
+const ECHO: [u8; 2] = [8, 0];
 const IP_HEADER_BYTES: usize = 20;
-/// Room for one round of replies from some hundred nodes.
-const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
+/// Room for one round with some hundred nodes.
+const BUFFER_BYTES: usize = 2 << 20;
+/// Rounds in which checksum offload is tested, unless it fails. A firewall may log each of these datagrams.
+const OFFLOAD_ROUNDS: u32 = 8;
+/// Traceroute's ports, on which nothing listens: for the datagram with offload, and the one without.
+const CLOSED_PORTS: [u16; 2] = [33434, 33435];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TunnelHealth {
     Works,
     DropsLargePackets,
+    BadChecksums,
+    /// The peer's pings arrive, but it does not answer ours.
+    OneWay,
     Silent,
 }
 
 #[derive(Debug)]
 pub(super) struct PeerProbe {
-    socket: Socket,
-    /// Small and large pings sent to each gateway since its last answer of that size.
-    unanswered: BTreeMap<Ipv4Addr, [u32; 2]>,
+    icmp: Socket,
+    udp: Socket,
+    /// By gateway.
+    peers: BTreeMap<Ipv4Addr, Rounds>,
+}
+
+#[derive(Debug, Default)]
+struct Rounds {
+    /// Since the last answer to a small ping, and to a large one.
+    unanswered: [u32; 2],
+    /// Since the last ping from the peer.
+    unheard: u32,
+    /// Since the tunnel began to answer.
+    answering: u32,
+    /// Datagrams without offload that arrived since the last one with it.
+    only_without_offload: u32,
+}
+
+impl TunnelHealth {
+    pub(super) fn answers(self) -> bool {
+        !matches!(self, TunnelHealth::OneWay | TunnelHealth::Silent)
+    }
 }
 
 impl PeerProbe {
     pub(super) fn on(bridge: &str) -> io::Result<PeerProbe> {
-        let socket = Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(Protocol::ICMPV4))?;
-        // Without its route, a ping must not leave by the default route.
-        socket.bind_device(Some(bridge.as_bytes()))?;
-        rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER_BYTES)?;
-        Ok(PeerProbe { socket, unanswered: BTreeMap::new() })
+        let icmp = Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(Protocol::ICMPV4))?;
+        let udp = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), None)?;
+        for socket in [&icmp, &udp] {
+            // Without its route, a probe must not leave by the default route.
+            socket.bind_device(Some(bridge.as_bytes()))?;
+            rustix::net::sockopt::set_socket_send_buffer_size_force(socket, BUFFER_BYTES)?;
+        }
+        rustix::net::sockopt::set_socket_recv_buffer_size_force(&icmp, BUFFER_BYTES)?;
+        Ok(PeerProbe { icmp, udp, peers: BTreeMap::new() })
     }
 
-    /// Sends one round to each gateway; the number is its tunnel's MTU.
+    /// Sends one round to each gateway; the number is its tunnel's MTU. What cannot be sent gets no answer.
     pub(super) fn send(&mut self, peers: impl Iterator<Item = (Ipv4Addr, u32)>) {
-        let before = std::mem::take(&mut self.unanswered);
+        let mut before = std::mem::take(&mut self.peers);
         for (gateway, mtu) in peers {
             let mut large = ECHO_REQUEST.to_vec();
             large.resize(mtu as usize - IP_HEADER_BYTES, 0);
             for packet in [&ECHO_REQUEST[..], &large] {
-                // One that cannot be sent is one without an answer.
-                let _ = self.socket.send_to(packet, &SocketAddrV4::new(gateway, 0).into());
+                let _ = self.icmp.send_to(packet, &SocketAddrV4::new(gateway, 0).into());
             }
-            self.unanswered.insert(gateway, before.get(&gateway).unwrap_or(&[0; 2]).map(|n| n.saturating_add(1)));
+            let mut rounds = before.remove(&gateway).unwrap_or_default();
+            rounds.answering = if rounds.unanswered[0] > MISSES_MAX { 0 } else { rounds.answering.saturating_add(1) };
+            if (1..=OFFLOAD_ROUNDS).contains(&rounds.answering) || rounds.only_without_offload > 1 {
+                let _ = self.test_offload(gateway);
+            }
+            rounds.unanswered = rounds.unanswered.map(|n| n.saturating_add(1));
+            rounds.unheard = rounds.unheard.saturating_add(1);
+            self.peers.insert(gateway, rounds);
         }
+    }
+
+    /// The one with offload goes first, so that it is answered if the peer limits the rate of its errors.
+    fn test_offload(&self, gateway: Ipv4Addr) -> io::Result<()> {
+        let [with, without] = CLOSED_PORTS.map(|port| SocketAddrV4::new(gateway, port));
+        rustix::net::sendto(&self.udp, &[0; 2], SendFlags::empty(), &with)?;
+        // The kernel sums a datagram itself if it is written in parts.
+        for flags in [SendFlags::MORE, SendFlags::empty()] {
+            rustix::net::sendto(&self.udp, &[0], flags, &without)?;
+        }
+        Ok(())
     }
 
     /// Reads the replies that have come; a bounded number, since containers can send pings too.
     pub(super) fn receive(&mut self) {
         let mut packet = [0; 64];
-        for _ in 0..RECEIVE_BUFFER_BYTES / 256 {
-            let Ok(length) = self.socket.read(&mut packet) else { return };
-            let (source, icmp) =
-                (Ipv4Addr::new(packet[12], packet[13], packet[14], packet[15]), &packet[IP_HEADER_BYTES..]);
-            if let Some(unanswered) =
-                self.unanswered.get_mut(&source).filter(|_| icmp[0] == 0 && icmp[4..8] == ECHO_REQUEST[4..])
-            {
-                unanswered[usize::from(length == packet.len())] = 0;
+        for _ in 0..BUFFER_BYTES / 256 {
+            let Ok(length) = self.icmp.read(&mut packet) else { return };
+            let source = Ipv4Addr::new(packet[12], packet[13], packet[14], packet[15]);
+            let (Some(rounds), icmp) = (self.peers.get_mut(&source), &packet[IP_HEADER_BYTES..]) else { continue };
+            let is_probe = icmp[4..8] == ECHO_REQUEST[4..];
+            // An error quotes the IP and UDP headers of what caused it.
+            let port = u16::from_be_bytes([icmp[30], icmp[31]]);
+            match [icmp[0], icmp[1]] {
+                ECHO_REPLY if is_probe => rounds.unanswered[usize::from(length == packet.len())] = 0,
+                ECHO if is_probe => rounds.unheard = 0,
+                PORT_UNREACHABLE if port == CLOSED_PORTS[0] => rounds.only_without_offload = 0,
+                PORT_UNREACHABLE if port == CLOSED_PORTS[1] => rounds.only_without_offload += 1,
+                _ => {}
             }
         }
     }
 
     pub(super) fn health(&self, gateway: Ipv4Addr) -> TunnelHealth {
-        match self.unanswered.get(&gateway).unwrap_or(&[0; 2]).map(|sent| sent > MISSES_MAX) {
-            [_, false] => TunnelHealth::Works,
-            [false, true] => TunnelHealth::DropsLargePackets,
+        let Some(rounds) = self.peers.get(&gateway) else { return TunnelHealth::Works };
+        match rounds.unanswered.map(|sent| sent > MISSES_MAX) {
+            [true, true] if rounds.unheard <= 1 => TunnelHealth::OneWay,
             [true, true] => TunnelHealth::Silent,
+            [false, true] => TunnelHealth::DropsLargePackets,
+            _ if rounds.only_without_offload > MISSES_MAX => TunnelHealth::BadChecksums,
+            _ => TunnelHealth::Works,
         }
     }
 }

@@ -10,7 +10,7 @@ use proto::id::{ClusterId, NodeId, ServiceKey, TaskId};
 use proto::ranges::Cidr;
 use serde::{Deserialize, Serialize};
 
-use crate::dns::zone::{OwnView, Zone};
+use crate::dns::zone::{LocalClient, OwnView, Zone};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkPlan {
@@ -90,13 +90,14 @@ impl NetworkPlan {
         self.table.ranges.map_or(self.network.cidr(), |ranges| ranges.containers)
     }
 
-    pub fn zone(&self) -> Zone {
-        let mut zone = Zone::new(&self.table, self.node, &self.own);
-        for task in self.tasks.values() {
-            zone.add_local(&task.service, task.address, self.changing.contains(&task.address));
-        }
-        self.paused.iter().for_each(|address| zone.pause((*address).into()));
-        zone
+    pub fn update_zone(&self, zone: &mut Zone) {
+        let clients = self.tasks.values().map(|task| LocalClient {
+            service: &task.service,
+            address: task.address,
+            is_changing: self.changing.contains(&task.address),
+            is_paused: self.paused.contains(&task.address),
+        });
+        zone.update(&self.table, self.node, &self.own, &clients.collect::<Vec<_>>());
     }
 }
 

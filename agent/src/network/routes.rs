@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 use netlink_packet_route::link::{
-    InfoBridgePort, InfoPortData, InfoPortKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+    InfoBridgePort, InfoKind, InfoPortData, InfoPortKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
 };
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteProtocol, RouteScope, RouteType,
@@ -33,6 +33,7 @@ pub(super) struct NetDevice {
     /// Index of the bridge that the link is a port of.
     pub(super) bridge: Option<u32>,
     pub(super) is_up: bool,
+    pub(super) is_tun: bool,
 }
 
 pub(super) fn request(message: Message, flags: u16) -> io::Result<Vec<Message>> {
@@ -83,6 +84,7 @@ fn get_links(query: LinkMessage, flags: u16) -> io::Result<Vec<NetDevice>> {
                 LinkAttribute::Address(mac) => link.mac = mac_text(&mac),
                 LinkAttribute::Link(peer) if leaves => link.peer = Some(peer),
                 LinkAttribute::Controller(bridge) => link.bridge = Some(bridge),
+                LinkAttribute::LinkInfo(info) => link.is_tun = info.contains(&LinkInfo::Kind(InfoKind::Tun)),
                 _ => {}
             }
         }
@@ -101,6 +103,26 @@ pub(super) fn set_port_options(port: u32, options: Vec<InfoBridgePort>) -> io::R
     let info = vec![LinkInfo::PortKind(InfoPortKind::Bridge), LinkInfo::PortData(InfoPortData::BridgePort(options))];
     change.attributes.push(LinkAttribute::LinkInfo(info));
     request(Message::NewLink(change), 0).map(drop)
+}
+
+pub(super) fn set_up(index: u32, mtu: u32) -> io::Result<()> {
+    let mut link = LinkMessage::default();
+    (link.header.index, link.header.flags, link.header.change_mask) = (index, LinkFlags::Up, LinkFlags::Up);
+    link.attributes.push(LinkAttribute::Mtu(mtu));
+    request(Message::SetLink(link), 0).map(drop)
+}
+
+pub(super) fn delete_link(index: u32) -> io::Result<()> {
+    let mut link = LinkMessage::default();
+    link.header.index = index;
+    request(Message::DelLink(link), 0).map(drop)
+}
+
+pub(super) fn add_address(link: u32, address: Ipv4Addr, prefix: u8) -> io::Result<bool> {
+    let mut message = AddressMessage::default();
+    (message.header.family, message.header.prefix_len, message.header.index) = (AddressFamily::Inet, prefix, link);
+    message.attributes.push(AddressAttribute::Local(address.into()));
+    add(Message::NewAddress(message))
 }
 
 /// Switches IPv6 on for a link, and gives it an address that is usable at once.

@@ -9,29 +9,23 @@ use std::net::Ipv4Addr;
 
 use proto::assignment::NodeNetwork;
 use proto::digest::short_hash;
-use proto::endpoint::OPEN_NETWORK;
-use proto::ranges::{Cidr, only_v4};
+use proto::endpoint::{EndpointState, OPEN_NETWORK};
+use proto::id::ServiceKey;
+use proto::overlay::Transport;
+use proto::ranges::Cidr;
 
-use super::nftables::Table;
+use super::nftables::{Elements, Table};
 use super::overlay::{ENTRY_MARK, ENTRY_MASK, Tunnel, smallest_mtu};
-use super::peer_probe::TunnelHealth;
 use super::plan::NetworkPlan;
 use super::routes::mac_text;
-use super::vxlan;
+use super::service_elements::{ENDPOINT_MARK, ServiceElements};
+use super::{vxlan, wireguard};
 use crate::dns::zone::Zone;
 
-/// The first packet of a connection is marked with this plus the number of the chosen endpoint. Small marks are in common
-/// use for policy routing.
-const ENDPOINT_MARK: u32 = 0x5700_0000;
 /// Marks replies that are addressed to a client of a published port, but belong to the forwarder's socket.
 pub(super) const FORWARDER_MARK: u32 = 0x5800_0000;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ruleset {
-    pub tables: [Table; 2],
-    /// Each service address with each endpoint that it leads to.
-    pub(super) backends: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
-}
+pub type Ruleset = [Table; 2];
 
 /// Named after the subnet, so that a new cluster replaces what a dead one left for the same addresses.
 pub(super) fn table_names(network: &NodeNetwork) -> [String; 2] {
@@ -43,56 +37,72 @@ pub fn echo_address(services: Cidr) -> Ipv4Addr {
     services.address()
 }
 
-pub fn ruleset(plan: &NetworkPlan, zone: &Zone, bridge: &str, bridge_mac: &str, tunnels: &[Tunnel]) -> Ruleset {
+pub fn ruleset(
+    plan: &NetworkPlan,
+    zone: &Zone,
+    elements: &ServiceElements,
+    [bridge, bridge_mac]: [&str; 2],
+    tunnels: &[Tunnel],
+) -> Ruleset {
     let [mut inet, mut frames] = table_names(&plan.network).map(Table::new);
-    let backends = service_addresses(&mut inet, plan, zone, bridge, tunnels);
-    let policy = Policy::of(plan);
+    service_addresses(&mut inet, plan, &evenly_spread(plan, zone), elements, bridge);
+    let policy = Policy::of(plan, elements);
     filter_packets(&mut inet, plan, &policy, bridge);
     filter_frames(&mut frames, plan, &policy, bridge_mac);
     tunnel_packets(&mut inet, plan, tunnels);
     tunnel_frames(&mut frames, plan, tunnels, bridge_mac);
-    Ruleset { tables: [inet, frames], backends }
+    [inet, frames]
+}
+
+/// The services that have equally many ready tasks on each of several nodes and on all of them, with that number.
+fn evenly_spread<'a>(plan: &NetworkPlan, zone: &'a Zone) -> BTreeMap<&'a ServiceKey, usize> {
+    let nodes = plan.table.nodes.iter().filter(|node| node.up).count();
+    let on_each = |key: &'a ServiceKey| {
+        let (here, mut counts) = (zone.service(key)?.targets()[0].len(), BTreeMap::new());
+        for endpoint in plan.table.services.get(key)?.endpoints.iter().filter(|e| e.state == EndpointState::Ready) {
+            *counts.entry(endpoint.node).or_insert(0) += 1;
+        }
+        (nodes > 1 && counts.len() == nodes && counts.values().all(|count| *count == here)).then_some((key, here))
+    };
+    zone.local_services().iter().filter_map(on_each).collect()
 }
 
 /// Two maps serve all services, so that a change is a few elements however many services there are.
 fn service_addresses(
     table: &mut Table,
     plan: &NetworkPlan,
-    zone: &Zone,
+    spread: &BTreeMap<&ServiceKey, usize>,
+    elements: &ServiceElements,
     bridge: &str,
-    tunnels: &[Tunnel],
-) -> BTreeSet<(Ipv4Addr, Ipv4Addr)> {
-    let answering = tunnels.iter().filter(|tunnel| tunnel.health != TunnelHealth::Silent);
-    let subnets: BTreeSet<Cidr> = answering.map(|tunnel| tunnel.network.cidr()).chain([plan.network.cidr()]).collect();
-    let is_reachable =
-        |task: &Ipv4Addr| Cidr::containing(*task, plan.network.prefix).is_ok_and(|net| subnets.contains(&net));
-    let (mut services, mut elements, mut sizes, mut pairs) = (Vec::new(), Vec::new(), BTreeSet::new(), Vec::new());
-    for (key, service) in &plan.table.services {
-        let Some(address) = service.network.address else { continue };
-        let backends = zone.service(key).map(|service| service.backends(is_reachable)).unwrap_or_default();
-        if !backends.is_empty() {
-            sizes.insert(backends.len());
-            services.push((address.to_string(), format!("goto one_of_{}", backends.len())));
-        } else if service.network.expects_endpoint {
-            // The client sends its SYN again, and reaches the next container instead of failing.
-            services.push((address.to_string(), "drop".to_owned()));
-        }
-        for (mark, backend) in (ENDPOINT_MARK..).zip(backends) {
-            elements.push((format!("{address} . {mark}"), backend.to_string()));
-            pairs.push((address, backend));
-        }
-    }
-    table.map("services", "ipv4_addr : verdict", services);
-    table.map("backends", "ipv4_addr . mark : ipv4_addr", elements);
+) {
+    table.elements("services", "ipv4_addr : verdict", elements.services.clone());
+    table.elements("backends", "ipv4_addr . mark : ipv4_addr", elements.backends.clone());
+    // Between evenly spread services, staying on the node costs no balance. It would for a caller with a published port,
+    // whose clients may all come to one node.
+    let is_even = |key| spread.contains_key(key) && !plan.forwards.iter().any(|forward| forward.service == *key);
+    table.set(
+        "spread",
+        "ipv4_addr",
+        plan.tasks.values().filter(|task| is_even(&task.service)).map(|task| task.address),
+    );
+    let nearby = spread.iter().filter_map(|(key, here)| {
+        Some((plan.table.services.get(*key)?.network.address?.to_string(), format!("goto one_of_{here}")))
+    });
+    table.map("nearby", "ipv4_addr : verdict", nearby);
     table.chain("translate", None, "dnat ip to ip daddr . meta mark map @backends");
     // The usual sizes are always there: the kernel validates the whole table when a rule is added.
-    for size in sizes.into_iter().chain(1..=8) {
+    for size in elements.sizes.keys().chain(spread.values()).copied().chain(1..=8) {
         let rule = format!("meta mark set numgen random mod {size} offset {ENDPOINT_MARK} goto translate");
         table.chain(&format!("one_of_{size}"), None, &rule);
     }
     let echo = plan.table.ranges.map(|ranges| echo_address(ranges.services));
-    let echo = echo.map(|echo| format!("iifname {bridge} ip daddr {echo} dnat ip to ip saddr")).unwrap_or_default();
-    let rules = format!("iifname {bridge} ip daddr vmap @services\n{echo}");
+    let echo = echo.map(|echo| format!("ip daddr {echo} dnat ip to ip saddr")).unwrap_or_default();
+    let rules = format!(
+        "iifname != {bridge} accept
+         ip saddr @spread ip daddr vmap @nearby
+         ip daddr vmap @services
+         {echo}"
+    );
     table.chain("dial", Some("nat hook prerouting priority -101"), &rules);
     table.chain("dial_from_host", Some("nat hook output priority -101"), "ip daddr vmap @services");
 
@@ -105,7 +115,6 @@ fn service_addresses(
          iifname {bridge} oifname != {bridge} ip saddr {subnet} masquerade"
     );
     table.chain("source_nat", Some("nat hook postrouting priority 110"), &rules);
-    pairs.into_iter().collect()
 }
 
 /// Who may send to each of this node's tasks.
@@ -114,34 +123,30 @@ struct Policy<'a> {
     /// The networks of each local task.
     local: BTreeMap<Ipv4Addr, Vec<&'a str>>,
     /// The tasks, of all nodes, on each network that a local task is on.
-    members: BTreeMap<&'a str, BTreeSet<Ipv4Addr>>,
+    members: BTreeMap<&'a str, Elements>,
     /// Tasks that are not on `OPEN_NETWORK`: local ones, and the others too if a local task is on it.
-    separated: BTreeSet<Ipv4Addr>,
+    separated: Elements,
     internal: BTreeSet<Ipv4Addr>,
 }
 
 impl<'a> Policy<'a> {
-    fn of(plan: &'a NetworkPlan) -> Policy<'a> {
+    fn of(plan: &'a NetworkPlan, elements: &ServiceElements) -> Policy<'a> {
         let mut policy = Policy::default();
         for task in plan.tasks.values() {
             let Some(service) = plan.table.services.get(&task.service) else { continue };
-            let networks: Vec<&str> = service.network.names().collect();
-            for network in &networks {
-                policy.members.entry(network).or_default().insert(task.address);
-            }
-            policy.separated.extend((!networks.contains(&OPEN_NETWORK)).then_some(task.address));
             policy.internal.extend(service.network.internal.then_some(task.address));
-            policy.local.insert(task.address, networks);
+            policy.local.insert(task.address, service.network.names().collect());
         }
-        let has_open = policy.members.remove(OPEN_NETWORK).is_some();
-        for service in plan.table.services.values().filter(|service| !service.network.borrowed) {
-            let remote = service.endpoints.iter().filter(|e| e.node != plan.node).flat_map(|e| only_v4(&e.addresses));
-            let remote = remote.chain(service.network.on_lost_nodes.iter().copied());
-            for network in service.network.names() {
-                policy.members.entry(network).and_modify(|members| members.extend(remote.clone()));
+        if policy.local.values().any(|networks| networks.contains(&OPEN_NETWORK)) {
+            policy.separated = elements.separated.clone();
+        }
+        for (address, networks) in &policy.local {
+            for network in networks.iter().filter(|network| **network != OPEN_NETWORK) {
+                let remote = || elements.members.get(*network).cloned().unwrap_or_default();
+                policy.members.entry(network).or_insert_with(remote).insert(address.to_string(), String::new());
             }
-            if has_open && !service.network.names().any(|network| network == OPEN_NETWORK) {
-                policy.separated.extend(remote);
+            if !networks.contains(&OPEN_NETWORK) {
+                policy.separated.insert(address.to_string(), String::new());
             }
         }
         policy
@@ -150,9 +155,9 @@ impl<'a> Policy<'a> {
     /// Adds a set for each network, and a chain for each combination of networks that a local task has.
     fn write(&self, table: &mut Table, otherwise: &str) {
         let set_name = |network: &str| format!("network_{}", short_hash(&network));
-        table.set("separated", "ipv4_addr", &self.separated);
+        table.elements("separated", "ipv4_addr", self.separated.clone());
         for (network, members) in &self.members {
-            table.set(&set_name(network), "ipv4_addr", members);
+            table.elements(&set_name(network), "ipv4_addr", members.clone());
         }
         for networks in self.local.values() {
             let accept = |network: &&str| match *network {
@@ -171,6 +176,7 @@ fn ingress_chain(networks: &[&str]) -> String {
 fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, bridge: &str) {
     let (subnet, gateway, containers) = (plan.network.cidr(), plan.network.gateway, plan.containers());
     let is_tunnel = format!("udp dport {} @th,96,24 {}", vxlan::UDP_PORT, vxlan::vni(plan.cluster));
+    let encrypted = format!("\"{}\"", wireguard::device_name(plan.node));
     // A packet that still has a service address after NAT is for a service without endpoints.
     let unserved = plan.table.ranges.map(|r| format!("ip daddr {} goto refuse", r.services)).unwrap_or_default();
     policy.write(table, "goto from_other_host");
@@ -195,6 +201,8 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
     let rules = format!(
         "iifname {bridge} oifname {bridge} goto between_tasks
          {is_tunnel} drop
+         iifname {encrypted} drop
+         oifname {encrypted} drop
          iifname {bridge} goto outbound
          oifname {bridge} goto inbound"
     );
@@ -218,13 +226,15 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
     );
     table.chain("inbound", None, &rules);
     let rules = format!(
-        "{is_tunnel} ip saddr != @hosts drop
+        "iifname {encrypted} goto decrypted
+         {is_tunnel} ip saddr != @hosts drop
          iifname != {bridge} accept
          ct direction reply accept
          ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 accept
          ip saddr @internal goto refuse
          meta nfproto ipv6 ct state new drop"
     );
+    table.chain("decrypted", None, &format!("{is_tunnel} accept\ndrop"));
     table.chain("input", Some("filter hook input priority -5"), &rules);
     table.chain("output", Some("filter hook output priority -5"), &unserved);
 }
@@ -271,7 +281,7 @@ fn node_mac(network: &NodeNetwork) -> String {
 
 /// Other nodes are trusted: each has checked the source addresses of its own containers.
 fn tunnel_packets(table: &mut Table, plan: &NetworkPlan, tunnels: &[Tunnel]) {
-    table.set("hosts", "ipv4_addr", tunnels.iter().map(|tunnel| tunnel.host));
+    table.set("hosts", "ipv4_addr", tunnels.iter().filter(|t| t.transport == Transport::Plain).map(|t| t.host));
     table.set("gateways", "ipv4_addr", tunnels.iter().map(|tunnel| tunnel.network.gateway));
     table.set("nodes", "ether_addr", tunnels.iter().map(|tunnel| node_mac(&tunnel.network)));
     table.map(

@@ -86,10 +86,11 @@ impl Vxlan {
         Ok(Vxlan { bridge: bridge.index, device })
     }
 
-    /// Returns whether an entry was missing.
-    pub(super) fn put_peer(self, peer: &NodeNetwork, host: Ipv4Addr, mtu: u32) -> io::Result<bool> {
+    /// Packets leave by the link `via` or not at all, if one is given. Returns whether an entry was missing.
+    pub(super) fn put_peer(self, peer: &NodeNetwork, host: Ipv4Addr, via: Option<u32>, mtu: u32) -> io::Result<bool> {
         let [neighbour, in_bridge, mut in_device] = self.entries(peer.gateway, node_mac(peer.gateway));
         in_device.attributes.push(NeighbourAttribute::Destination(NeighbourAddress::Inet(host)));
+        in_device.attributes.extend(via.map(NeighbourAttribute::IfIndex));
         let mut route = self.route_via(peer.gateway, RouteHeader::RT_TABLE_MAIN.into(), mtu);
         route.header.destination_prefix_length = peer.prefix;
         route.attributes.push(RouteAttribute::Destination(RouteAddress::Inet(peer.subnet)));
@@ -165,7 +166,5 @@ fn put(entries: impl IntoIterator<Item = Message>) -> io::Result<bool> {
 pub(super) fn remove(cluster: ClusterId) -> io::Result<()> {
     let Some(device) = routes::link_named(&device_name(cluster))? else { return Ok(()) };
     Vxlan { bridge: device.bridge.unwrap_or_default(), device: device.index }.retain_peers(|_| false)?;
-    let mut link = LinkMessage::default();
-    link.header.index = device.index;
-    request(Message::DelLink(link), 0).map(drop)
+    routes::delete_link(device.index)
 }

@@ -13,6 +13,7 @@
 
 mod act;
 mod probes;
+mod start_limit;
 mod steps;
 mod trouble;
 mod watch;
@@ -21,6 +22,7 @@ mod watch;
 mod tests;
 
 use proto::assignment::{AssignmentSet, Desired, NodeNetwork};
+use proto::endpoint::Deregistrations;
 use proto::id::TaskId;
 use proto::node::{NodeConditions, Stranger};
 use proto::revision::Time;
@@ -51,7 +53,7 @@ use steps::{ContainerLook, StepRunner};
 const LIST_EVERY: Duration = Duration::from_secs(10);
 /// Retry delay after a list that failed or was stale for some task.
 const LIST_AGAIN: Duration = Duration::from_secs(1);
-/// Polling interval for the open connections of a draining task; closing one raises no event.
+/// Polling interval for what a draining task waits for: its open connections, and other nodes.
 const CLIENTS_EVERY: Duration = Duration::from_millis(100);
 /// Debounce delay before changed task state is persisted.
 const WRITE_AFTER: Duration = Duration::from_millis(100);
@@ -87,6 +89,7 @@ pub struct Parts {
     pub accepted: channel::Receiver<Option<Arc<AssignmentSet>>>,
     pub view: channel::Sender<View>,
     pub connections: Connections,
+    pub deregistrations: channel::Receiver<Option<Deregistrations>>,
     pub gate: NetworkGate,
     /// Ticked on each loop iteration.
     pub pulse: Watchdog,
@@ -387,6 +390,7 @@ impl Worker {
             self.list_now();
         }
         self.memory.fold(&set, &self.observed, self.now(), self.parts.clock.wall());
+        self.memory.follow_deregistrations(&set, self.parts.deregistrations.borrow().as_ref(), self.now());
         self.look_at_clients(&set);
         loop {
             // Update service discovery before stopping anything.
@@ -458,7 +462,8 @@ impl Worker {
         let deadline = deadline.map(|at| self.parts.clock.instant(at));
         let write = self.write_at.filter(|_| !self.writing);
         let list = Some(self.list_at).filter(|_| !self.listing);
-        let is_awaited = self.memory.tasks.values().any(|task| task.connected && task.busy.is_none());
+        let is_awaited =
+            self.memory.tasks.values().any(|task| (task.connected || task.is_registered()) && task.busy.is_none());
         let clients = is_awaited.then(|| Instant::now() + CLIENTS_EVERY);
         let far = Instant::now() + LIST_EVERY;
         [deadline, write, list, clients].into_iter().flatten().min().unwrap_or(far).max(Instant::now())

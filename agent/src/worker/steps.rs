@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use super::start_limit::{StartLimit, has_idle_processor};
 use super::trouble::trouble;
 use crate::dataplane::gate::NetworkGate;
 use crate::engine::health::ImageCheck;
@@ -19,8 +20,6 @@ use crate::hooks;
 use crate::images::garbage_collection::OwnImages;
 use crate::runtime::{ContainerRuntime, CreateRequest, Created, Identity, ImageInfo, RuntimeError};
 
-/// Containers created or started at once: beyond this an engine only gets slower.
-const CREATES_AT_ONCE: usize = 8;
 /// Images pulled at once.
 const PULLS_AT_ONCE: usize = 3;
 
@@ -38,7 +37,7 @@ pub struct StepRunner {
     runtime: Arc<dyn ContainerRuntime>,
     files: Arc<Files>,
     own: OwnImages,
-    creates: Arc<Semaphore>,
+    creates: Arc<StartLimit>,
     pulls: Arc<Semaphore>,
     gate: NetworkGate,
 }
@@ -71,7 +70,7 @@ impl From<RuntimeError> for StepError {
 
 impl StepRunner {
     pub fn new(runtime: Arc<dyn ContainerRuntime>, files: Arc<Files>, own: OwnImages, gate: NetworkGate) -> StepRunner {
-        let creates = Arc::new(Semaphore::new(CREATES_AT_ONCE));
+        let creates = Arc::new(StartLimit::new(has_idle_processor));
         StepRunner { runtime, files, own, gate, creates, pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)) }
     }
 

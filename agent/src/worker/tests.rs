@@ -212,6 +212,7 @@ struct Node {
     accepted: channel::Sender<Option<Arc<AssignmentSet>>>,
     view: channel::Receiver<View>,
     connections: Connections,
+    deregistrations: channel::Sender<Option<Deregistrations>>,
     stop: CancellationToken,
     worker: tokio::task::JoinHandle<()>,
     said: BTreeMap<TaskId, Vec<TaskStatus>>,
@@ -230,6 +231,7 @@ impl Node {
         let (accepted, accepted_seen) = channel::channel(set);
         let (view, view_seen) = channel::channel(View::default());
         let (reporter, connections) = (Reporter::default(), Connections::default());
+        let deregistrations = channel::Sender::default();
         let parts = Parts {
             runtime: Arc::clone(&bench) as Arc<dyn ContainerRuntime>,
             files: Arc::new(Files::without_tmpfs(dir.path(), None, Arc::new(NoBlobs))),
@@ -239,6 +241,7 @@ impl Node {
             accepted: accepted_seen,
             view,
             connections: connections.clone(),
+            deregistrations: deregistrations.subscribe(),
             gate: Default::default(),
             pulse: Watchdog::default(),
             halt: CancellationToken::new(),
@@ -246,7 +249,19 @@ impl Node {
         let stop = CancellationToken::new();
         let worker = tokio::spawn(run(parts, memory, stop.clone()));
         let said = BTreeMap::new();
-        Node { bench, clock, dir, reporter, accepted, view: view_seen, connections, stop, worker, said }
+        Node {
+            bench,
+            clock,
+            dir,
+            reporter,
+            accepted,
+            view: view_seen,
+            connections,
+            deregistrations,
+            stop,
+            worker,
+            said,
+        }
     }
 
     async fn restarted(self) -> Node {
@@ -483,4 +498,26 @@ async fn a_task_that_drains_waits_for_its_clients() {
     node.connections.replace([].into());
     let took = node.until(1, |s| s.phase == Phase::Stopped).await;
     assert!(took < 300, "the last one has left: {took} ms");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_begins_when_all_nodes_have_taken_the_task_out_or_after_a_limit() {
+    let mut node = Node::new();
+    let mut tasks = vec![assignment(1, "web", 1, "app"), assignment(2, "web", 2, "app")];
+    for (task, last) in tasks.iter_mut().zip([11, 12]) {
+        (task.addresses, task.drain_ms) = (vec![[10, 210, 1, last].into()], 2_000);
+    }
+    node.assign(tasks.clone());
+    node.until(1, running).await;
+    node.until(2, running).await;
+    node.deregistrations.send_replace(Some([(TaskId(1), vec!["pi".to_owned()])].into()));
+    tasks.iter_mut().for_each(|task| task.desired = Desired::Stop);
+    node.assign(tasks);
+    node.until(1, |s| s.message.ends_with("load balancing on pi")).await;
+    tokio::time::sleep(Duration::from_secs(9)).await;
+    node.deregistrations.send_replace(Some([(TaskId(1), Vec::new())].into()));
+    let took = node.until(1, |s| s.phase == Phase::Stopped).await;
+    assert!((2_000..2_300).contains(&took), "the whole drain follows the confirmation: {took} ms");
+    let took = node.until(2, |s| s.phase == Phase::Stopped).await;
+    assert!((19_500..20_500).contains(&took), "never confirmed: {took} ms");
 }

@@ -123,9 +123,15 @@ pub struct HostArgs {
     /// The name of this node [default: the host's name, with a suffix if that is taken]
     #[arg(long, value_name = "NAME", value_parser = proto::node::node_name)]
     pub name: Option<String>,
-    /// The private address at which other nodes reach this one [default: the one that leads to the servers]
+    /// The address at which other nodes reach this one [default: the one that leads to the servers]
     #[arg(long, value_name = "IP")]
     pub advertise_ip: Option<std::net::Ipv4Addr>,
+    /// Encrypt this node's tunnels on a private network too
+    #[arg(long)]
+    pub encrypt: bool,
+    /// The UDP port of encrypted tunnels [default: 51877]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
+    pub wireguard_port: Option<u16>,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -49,6 +49,8 @@ fn told(args: &HostArgs) -> AgentOptions {
         docker: args.docker.clone(),
         name: args.name.clone(),
         advertise_ip: args.advertise_ip,
+        encrypt: args.encrypt,
+        wireguard_port: args.wireguard_port,
         allow: args.allow.iter().map(|permission| permission.word().to_owned()).collect(),
         labels: args.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
     }

@@ -35,15 +35,20 @@ pub struct AgentOptions {
     pub labels: Vec<String>,
     pub name: Option<String>,
     pub advertise_ip: Option<Ipv4Addr>,
+    pub encrypt: bool,
+    pub wireguard_port: Option<u16>,
 }
 
 impl AgentOptions {
-    /// The flags that say what the node is: labels, name and address.
-    pub fn node_flags(&self) -> impl Iterator<Item = (&'static str, String)> {
+    /// The flags that say what the node is: labels, name and tunnels.
+    pub fn node_flags(&self) -> impl Iterator<Item = String> {
         let labels = self.labels.iter().map(|label| ("--label", label.clone()));
         labels
             .chain(self.name.clone().map(|name| ("--name", name)))
             .chain(self.advertise_ip.map(|ip| ("--advertise-ip", ip.to_string())))
+            .chain(self.wireguard_port.map(|port| ("--wireguard-port", port.to_string())))
+            .flat_map(|(flag, value)| [flag.to_owned(), value])
+            .chain(self.encrypt.then(|| "--encrypt".to_owned()))
     }
 }
 
@@ -136,7 +141,7 @@ impl Layout {
         if !told.allow.is_empty() {
             words.extend(["--allow".into(), told.allow.join(",").into()]);
         }
-        words.extend(told.node_flags().flat_map(|(flag, value)| [flag.into(), value.into()]));
+        words.extend(told.node_flags().map(Into::into));
         words
     }
 }
@@ -165,6 +170,8 @@ mod tests {
         let told = AgentOptions {
             name: None,
             advertise_ip: None,
+            encrypt: false,
+            wireguard_port: None,
             docker: Some("unix:///d.sock".into()),
             allow: vec!["devices".into(), "net-raw".into()],
             labels: vec!["disk=ssd".into()],

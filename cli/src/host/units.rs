@@ -48,7 +48,7 @@ pub fn files(
     if !environment.is_empty() {
         files.push(UnitFile { path: AGENT_ENV, content: environment, replaced: false });
     }
-    let flags: String = told.node_flags().map(|(flag, value)| format!(" {flag} {value}")).collect();
+    let flags: String = told.node_flags().map(|word| format!(" {word}")).collect();
     let line = match location {
         ServerLocation::To(servers) => Some(format!("--join {} --token-file {TOKEN}{flags}", servers.join(","))),
         ServerLocation::Here if flags.is_empty() => None,

@@ -159,7 +159,8 @@ pub fn labels(node: &v1::Node) -> BTreeMap<&str, &str> {
 }
 
 pub fn nodes(snapshot: &v1::Snapshot, wide: bool) -> Table {
-    let titles = ["NAME", "STATE", "TASKS", "CPU", "MEMORY", "ID", "SUBNET", "GATEWAY", "ENGINE", "AGENT", "REASON"];
+    let titles =
+        ["NAME", "STATE", "TASKS", "CPU", "MEMORY", "ID", "SUBNET", "GATEWAY", "ENGINE", "AGENT", "TUNNEL", "REASON"];
     let mut table = Table::new(&titles);
     for n in &snapshot.nodes {
         let info = n.info.clone().unwrap_or_default();
@@ -177,6 +178,7 @@ pub fn nodes(snapshot: &v1::Snapshot, wide: bool) -> Table {
             only(wide, n.gateway.clone()),
             only(wide, info.engine_version),
             only(wide, info.agent_version),
+            only(wide, n.tunnel.clone()),
             reason.into(),
         ]);
     }

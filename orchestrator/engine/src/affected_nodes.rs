@@ -44,7 +44,7 @@ pub fn news(before: &State, after: &State) -> ChangeImpact {
     if moved || before.version() != after.version() {
         return ChangeImpact { sets: AffectedNodes::All, names: true };
     }
-    let (mut nodes, mut all, mut names) = (BTreeSet::new(), false, false);
+    let (mut nodes, mut all, mut names) = (BTreeSet::new(), false, !before.servers().eq(after.servers()));
     for [old, new] in State::services_moved(before, after) {
         names = true;
         // Every node forwards every published port.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::model::as_bytes;
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token};
 use super::plan::Plan;
-use super::state::versions::{FIRST_RELEASE, FIRST_VERSION, IMAGES, NODE_REMOVAL, SLOT_VOLUMES};
+use super::state::versions::{FIRST_RELEASE, FIRST_VERSION, IMAGES, NODE_REMOVAL, SLOT_VOLUMES, WIREGUARD};
 
 /// A command with the time it was accepted at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,6 +182,7 @@ impl Command {
                 NODE_REMOVAL
             }
             Command::SettleImage { .. } => IMAGES,
+            Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {
                 SLOT_VOLUMES
             }

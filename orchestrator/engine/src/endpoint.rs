@@ -1,19 +1,18 @@
 //! Projection: what discovery may answer.
 
 use proto::assignment::Desired;
-use proto::endpoint::{
-    Endpoint, EndpointState, EndpointTable, NamedPort, OverlayNode, ServiceEndpoints, ServiceNetwork,
-};
+use proto::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
 use proto::id::ServiceKey;
-use proto::node::FEATURE_OVERLAY;
 use proto::ranges::only_v4;
 use proto::spec::EndpointMode;
 use proto::task_state::Phase;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use super::model::{Node, Service, Task};
+use super::model::{Service, Task};
 use super::networks;
+use super::overlay::overlay_nodes;
 use super::state::State;
 
 /// Failures in a row after which clients of a service address are refused, instead of waiting for the next start.
@@ -21,35 +20,99 @@ const CRASH_LOOP_FAILURES: u32 = 3;
 
 /// Every service with its endpoints; a service without any is in it too, because its name exists.
 pub fn endpoints(state: &State) -> EndpointTable {
-    let mut services = BTreeMap::new();
-    let internal = networks::internal(state);
-    for service in state.services() {
-        let serves = |t: &Task| t.desired == Desired::Run && t.status.is_ready() && is_heard(state, t);
-        let is_served = state.tasks_of(&service.key).any(|t| serves(t));
-        let endpoints = state.tasks_of(&service.key).filter_map(|t| endpoint(state, t, is_served)).collect();
-        services.insert(
-            service.key.clone(),
-            ServiceEndpoints {
-                ports: named_ports(service),
-                endpoints,
-                aliases: aliases(service),
-                links: service.spec.links.clone(),
-                network: network(state, service, &internal),
-            },
-        );
+    EndpointProjection::new(state).table
+}
+
+/// The endpoint table, kept up to date at the cost of what changes.
+#[derive(Debug, Clone)]
+pub struct EndpointProjection {
+    table: EndpointTable,
+    state: State,
+    internal: BTreeSet<String>,
+}
+
+impl EndpointProjection {
+    pub fn new(state: &State) -> EndpointProjection {
+        let internal = networks::internal(state);
+        let table = EndpointTable {
+            epoch: state.epoch(),
+            revision: state.revision(),
+            services: state.services().map(|service| (service.key.clone(), entry(state, service, &internal))).collect(),
+            nodes: overlay_nodes(state),
+            ranges: state.ranges().and_then(|r| r.nets()),
+        };
+        EndpointProjection { table, state: state.clone(), internal }
     }
-    EndpointTable {
-        epoch: state.epoch(),
-        revision: state.revision(),
-        services,
-        nodes: state.nodes().map(|node| overlay_node(node)).collect(),
-        ranges: state.ranges().and_then(|r| r.nets()),
+
+    /// Its revision is that of its last change.
+    pub fn table(&self) -> &EndpointTable {
+        &self.table
+    }
+
+    /// Moves on to a later State. Returns whether the table has changed.
+    pub fn advance(&mut self, state: &State) -> bool {
+        let before = std::mem::replace(&mut self.state, state.clone());
+        let mut concerned = self.concerned(&before, state);
+        let declared = |service: Option<&Arc<Service>>| service.map(|s| networks::internal_of(s)).unwrap_or_default();
+        if State::services_moved(&before, state).any(|[old, new]| declared(old) != declared(new)) {
+            // Any project may use such a network as an external one.
+            self.internal = networks::internal(state);
+            concerned.extend(self.table.services.keys().cloned());
+        }
+        let table = &mut self.table;
+        let mut changed = replace(&mut table.epoch, state.epoch());
+        changed |= replace(&mut table.ranges, state.ranges().and_then(|r| r.nets()));
+        if State::nodes_moved(&before, state).next().is_some() || !before.servers().eq(state.servers()) {
+            changed |= replace(&mut table.nodes, overlay_nodes(state));
+        }
+        for key in concerned {
+            let now = state.service(&key).map(|service| Arc::new(entry(state, service, &self.internal)));
+            if table.services.get(&key) != now.as_ref() {
+                changed = true;
+                match now {
+                    Some(now) => table.services.insert(key, now),
+                    None => table.services.remove(&key),
+                };
+            }
+        }
+        if changed {
+            table.revision = state.revision();
+        }
+        changed
+    }
+
+    /// The services whose entries may differ.
+    fn concerned(&self, before: &State, after: &State) -> BTreeSet<ServiceKey> {
+        let on_nodes = State::nodes_moved(before, after).flatten().flatten().flat_map(|n| after.tasks_on(n.info.id));
+        let tasks = State::tasks_moved(before, after).flatten().flatten().chain(on_nodes);
+        let services = State::services_moved(before, after).flatten().flatten();
+        let direct: BTreeSet<&ServiceKey> = tasks.map(|t| &t.service).chain(services.map(|s| &s.key)).collect();
+        // With a `network_mode`, addresses and networks are those of other services of the project.
+        let borrows = |service: &&Arc<Service>| {
+            !service.spec.container.isolation.is_on_bridge()
+                || self.table.services.get(&service.key).is_some_and(|known| known.network.borrowed)
+        };
+        let projects: BTreeSet<_> = direct.iter().map(|key| &key.project).collect();
+        let borrowers = projects.into_iter().flat_map(|project| after.services_of(project)).filter(borrows);
+        borrowers.map(|service| &service.key).chain(direct.iter().copied()).cloned().collect()
     }
 }
 
-pub(crate) fn overlay_node(node: &Node) -> OverlayNode {
-    let address = only_v4(&node.info.addresses).next().filter(|_| node.info.features.contains(FEATURE_OVERLAY));
-    OverlayNode { id: node.info.id, name: node.info.hostname.clone(), network: node.network, address, up: node.is_up() }
+/// Returns whether the value is another.
+fn replace<T: PartialEq>(place: &mut T, value: T) -> bool {
+    std::mem::replace(place, value) != *place
+}
+
+fn entry(state: &State, service: &Service, internal: &BTreeSet<String>) -> ServiceEndpoints {
+    let serves = |t: &Task| t.desired == Desired::Run && t.status.is_ready() && is_heard(state, t);
+    let is_served = state.tasks_of(&service.key).any(|t| serves(t));
+    ServiceEndpoints {
+        ports: named_ports(service),
+        endpoints: state.tasks_of(&service.key).filter_map(|t| endpoint(state, t, is_served)).collect(),
+        aliases: aliases(service),
+        links: service.spec.links.clone(),
+        network: network(state, service, internal),
+    }
 }
 
 fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> ServiceNetwork {

@@ -68,6 +68,9 @@ pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
         let remedy = if waits { format!("; {}", if_gone(host)) } else { String::new() };
         return word(TaskState::Lost, format!("node {host} was silent for longer than its lease{remedy}"));
     }
+    if status.cause() == Cause::StillRegistered {
+        return word(TaskState::Stopping, status.message.clone());
+    }
     if task.desired == Desired::Stop {
         return word(TaskState::Stopping, "asked to stop, not yet confirmed");
     }

@@ -61,11 +61,12 @@ pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>
 
 /// The networks that some project declares as internal.
 pub fn internal(state: &State) -> BTreeSet<String> {
-    let of_service = |service: &Service| -> Vec<String> {
-        let internal = attachments(&service.spec).filter(|(_, on)| on.internal);
-        internal.map(|(key, on)| on.name_in_cluster(&service.key.project, key)).collect()
-    };
-    state.services().flat_map(|service| of_service(service)).collect()
+    state.services().flat_map(|service| internal_of(service)).collect()
+}
+
+pub(crate) fn internal_of(service: &Service) -> Vec<String> {
+    let internal = attachments(&service.spec).filter(|(_, on)| on.internal);
+    internal.map(|(key, on)| on.name_in_cluster(&service.key.project, key)).collect()
 }
 
 /// Whether none of a service's networks has a way out. Another project's word counts only for `external` networks.

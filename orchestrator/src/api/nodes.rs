@@ -94,6 +94,7 @@ mod tests {
             addresses: Vec::new(),
             labels: BTreeMap::new(),
             features: BTreeSet::new(),
+            wireguard: None,
         }
     }
 

@@ -1,10 +1,12 @@
 //! Rollout handlers: progress, history, and pause, resume and undo.
 
+use proto::cause::Cause;
 use proto::convert::required;
-use proto::id::ServiceKey;
+use proto::id::{ServiceKey, Slot};
 use proto::spec::{ServiceMode, ServiceSpec};
 use proto::states::SlotState;
 use proto::v1;
+use std::collections::BTreeMap;
 use tonic::Status;
 
 use super::Api;
@@ -102,6 +104,9 @@ pub(super) fn view(state: &State, service: &Service) -> Option<v1::Rollout> {
     let rollout = service.rollout.as_ref()?;
     let back = rollout.back.as_ref();
     let first_log = || rollout.first_failure().map(|(_, f)| f.log.clone()).unwrap_or_default();
+    let registered = state.tasks_of(&service.key).filter(|task| task.status.cause() == Cause::StillRegistered);
+    let waits: BTreeMap<Slot, &String> = registered.map(|task| (task.slot, &task.status.message)).collect();
+    let slot_view = |(slot, progress)| slot_view(rollout, slot, progress, waits.get(&slot).copied());
     Some(v1::Rollout {
         state: rollout.status().to_string(),
         cause: rollout.cause().to_owned(),
@@ -109,7 +114,7 @@ pub(super) fn view(state: &State, service: &Service) -> Option<v1::Rollout> {
         from_release: rollout.from.as_ref().map_or(0, |f| f.release),
         began_at_unix_ms: rollout.began_at.0,
         ended_at_unix_ms: rollout.ended_at.map(|at| at.0),
-        slots: slots(state, service).into_iter().map(|(slot, progress)| slot_view(rollout, slot, progress)).collect(),
+        slots: slots(state, service).into_iter().map(slot_view).collect(),
         failed_release: back.map_or(0, |b| b.of),
         restored_release: back.map_or(0, |b| b.to),
         log: back.map_or_else(first_log, |b| b.log.clone()),
@@ -117,7 +122,7 @@ pub(super) fn view(state: &State, service: &Service) -> Option<v1::Rollout> {
     })
 }
 
-fn slot_view(rollout: &Rollout, slot: proto::id::Slot, progress: SlotProgress) -> v1::RolloutSlot {
+fn slot_view(rollout: &Rollout, slot: Slot, progress: SlotProgress, waits: Option<&String>) -> v1::RolloutSlot {
     let failure = rollout.failed.get(&slot);
     let word = match (failure, progress) {
         (Some(_), _) => SlotState::Failed,
@@ -129,7 +134,7 @@ fn slot_view(rollout: &Rollout, slot: proto::id::Slot, progress: SlotProgress) -
     v1::RolloutSlot {
         slot: slot.0,
         state: word.to_string(),
-        cause: failure.map(|f| f.cause.clone()).unwrap_or_default(),
+        cause: failure.map(|f| f.cause.clone()).or(waits.map(|why| format!("the old task {why}"))).unwrap_or_default(),
         log: failure.map(|f| f.log.clone()).unwrap_or_default(),
     }
 }

@@ -12,6 +12,7 @@ use super::views::Views;
 use crate::engine::State;
 use crate::engine::explain;
 use crate::engine::model::{Node, Project, Service, Task, Volume};
+use crate::engine::overlay::overlay_nodes;
 use crate::engine::placement::FreeCapacity;
 use crate::engine::reconcile::SlotSet;
 
@@ -39,7 +40,11 @@ pub(super) fn snapshot(
             .map(|s| (*views.service(state, s, service_view)).clone())
             .collect(),
         tasks: tasks(state, &wanted),
-        nodes: state.nodes().map(|n| node_view(n, &ledger)).collect(),
+        nodes: state
+            .nodes()
+            .zip(overlay_nodes(state))
+            .map(|(n, overlay)| node_view(n, overlay.reached_by(), &ledger))
+            .collect(),
         volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v)).collect(),
         servers,
         events: events(state, project.as_ref(), request.events),
@@ -137,7 +142,7 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
     }
 }
 
-fn node_view(node: &Node, ledger: &FreeCapacity) -> v1::Node {
+fn node_view(node: &Node, tunnel: String, ledger: &FreeCapacity) -> v1::Node {
     let id: NodeId = node.info.id;
     let judged = explain::node::judge(node);
     let reserved: Reservations = ledger.reserved(id);
@@ -146,6 +151,7 @@ fn node_view(node: &Node, ledger: &FreeCapacity) -> v1::Node {
         state: judged.state.to_string(),
         subnet: format!("{}/{}", node.network.subnet, node.network.prefix),
         gateway: node.network.gateway.to_string(),
+        tunnel,
         conditions: Some((&node.conditions).into()),
         tasks: ledger.tasks(id),
         reserved: Some((&reserved).into()),

@@ -6,8 +6,6 @@ use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
 use proto::revision::{Epoch, Revision};
 
-use crate::engine::{State, endpoints};
-
 /// Resend after this many consecutive heartbeats with an old revision: the update was lost or could not be stored.
 const BEHIND_MAX: u32 = 3;
 
@@ -59,14 +57,6 @@ impl DeliveryState {
     }
 }
 
-/// The new endpoint table, only if its content differs from `known`; so its revision is that of the last change.
-pub fn moved_table(known: &EndpointTable, state: &State) -> Option<EndpointTable> {
-    let table = endpoints(state);
-    (known.services != table.services
-        || (known.epoch, known.ranges, &known.nodes) != (table.epoch, table.ranges, &table.nodes))
-        .then_some(table)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,7 +105,7 @@ mod tests {
         let (mut told, set) = (DeliveryState::default(), set());
         told.is_news(&set);
         let beat = |told: &mut DeliveryState, second: u64| {
-            told.sent_table(&EndpointTable { revision: Revision(second), ..endpoints(&State::empty()) });
+            told.sent_table(&EndpointTable { revision: Revision(second), ..EndpointTable::default() });
             told.beat(Revision(0), Revision(second))
         };
         assert_eq!([1, 2, 3].map(|second| beat(&mut told, second)), [false, false, true]);
@@ -124,7 +114,7 @@ mod tests {
     #[test]
     fn the_table_is_sent_again_too() {
         let mut told = DeliveryState::default();
-        let table = EndpointTable { revision: Revision(5), ..endpoints(&State::empty()) };
+        let table = EndpointTable { revision: Revision(5), ..EndpointTable::default() };
         told.sent_table(&table);
         assert_eq!([4, 4, 4].map(|r| told.beat(Revision(0), Revision(r))), [false, false, true]);
         assert_eq!(told.table(), None);

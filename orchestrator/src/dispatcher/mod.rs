@@ -3,14 +3,17 @@
 //! Makes no scheduling decisions and changes State only through Raft. Independent of the operator API.
 
 pub mod delivery_state;
+mod deregistration;
 mod session;
 pub mod sessions;
 mod streams;
 
 use proto::id::{BlobDigest, NodeId, SessionId};
+use proto::revision::Revision;
 use proto::spec::{BlobKind, FileMount};
 use proto::v1;
 use proto::v1::agents_server::Agents;
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Notify, mpsc, watch};
@@ -24,7 +27,7 @@ use crate::access::CallContext;
 use crate::engine::affected_nodes::news;
 use crate::engine::images::unused;
 use crate::engine::model::Task;
-use crate::engine::{Command, Outcome, State, endpoints};
+use crate::engine::{Command, EndpointProjection, Outcome, State};
 use crate::leader::LeaseEvent;
 use crate::pki::certificates::AuthorityWatch;
 use crate::pki::seal::SealError;
@@ -47,6 +50,8 @@ struct Inner {
     raft: RaftHandle,
     state: watch::Receiver<Arc<State>>,
     tables: watch::Receiver<Arc<EndpointTable>>,
+    /// The endpoint table that each node has confirmed to be in effect.
+    loaded: Mutex<BTreeMap<NodeId, Revision>>,
     /// The server addresses to advertise to agents.
     servers: watch::Receiver<Vec<String>>,
     leases: mpsc::UnboundedSender<LeaseEvent>,
@@ -82,15 +87,17 @@ impl Dispatcher {
     ) -> Dispatcher {
         let state = raft.state();
         let first = state.borrow().clone();
-        let (table_sender, tables) = watch::channel(Arc::new(endpoints(&first)));
+        let endpoints = EndpointProjection::new(&first);
+        let (table_sender, tables) = watch::channel(Arc::new(endpoints.table().clone()));
         let (server_sender, servers) = watch::channel(addresses(&first));
         let sessions = SharedSessions::default();
-        tokio::spawn(project(first, state.clone(), table_sender, server_sender, sessions.clone()));
+        tokio::spawn(project(first, endpoints, state.clone(), table_sender, server_sender, sessions.clone()));
         Dispatcher {
             inner: Arc::new(Inner {
                 raft,
                 state,
                 tables,
+                loaded: Mutex::default(),
                 servers,
                 leases,
                 switchboard,
@@ -111,6 +118,7 @@ fn addresses(state: &State) -> Vec<String> {
 /// On each State change, updates the shared endpoint table and server list, and wakes the affected nodes' sessions.
 async fn project(
     mut seen: Arc<State>,
+    mut endpoints: EndpointProjection,
     mut states: watch::Receiver<Arc<State>>,
     tables: watch::Sender<Arc<EndpointTable>>,
     servers: watch::Sender<Vec<String>>,
@@ -125,9 +133,8 @@ async fn project(
             let now = addresses(&state);
             std::mem::replace(known, now.clone()) != now
         });
-        let moved = if news.names { delivery_state::moved_table(&tables.borrow(), &state) } else { None };
-        if let Some(table) = moved {
-            tables.send_replace(Arc::new(table));
+        if news.names && endpoints.advance(&state) {
+            tables.send_replace(Arc::new(endpoints.table().clone()));
         }
         if tables.is_closed() {
             return;
@@ -144,6 +151,10 @@ fn locked(sessions: &SharedSessions) -> std::sync::MutexGuard<'_, Sessions<Line>
 impl Inner {
     fn sessions(&self) -> std::sync::MutexGuard<'_, Sessions<Line>> {
         locked(&self.sessions)
+    }
+
+    fn loaded(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Revision>> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts a session with a higher id than any before, and cancels the node's previous session.

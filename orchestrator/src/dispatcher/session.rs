@@ -1,6 +1,8 @@
 //! One agent's session: after the hello, receives statuses and sends assignments and endpoints until closed or fenced.
 
 use proto::convert::required;
+use proto::endpoint::EndpointTable;
+use proto::hello::{ENDPOINT_CHANGES, has_feature};
 use proto::id::{NodeId, SessionId, TaskId};
 use proto::limits::LEASE_MS;
 use proto::node::{NodeConditions, NodeInfo};
@@ -11,21 +13,25 @@ use proto::v1::agent_message::Message as FromAgent;
 use proto::v1::server_message::Message as ToAgent;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::{Stream, StreamExt};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::delivery_state::DeliveryState;
+use super::deregistration::DrainingTasks;
 use super::{Inner, Line};
 use crate::access::{self, Caller};
-use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, assignments};
+use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, State, WIREGUARD, assignments};
 use crate::enrolment;
 use crate::leader::LeaseEvent;
 use crate::raft::{Applied, ProposeError};
 
 /// Reports queued for Raft per session. An agent keeps one batch in flight, so an overflow means a faulty agent.
 const REPORTS_WAITING: usize = 16;
+/// How often the nodes' confirmations are looked at while a task waits for them.
+const CONFIRMATIONS_EVERY: Duration = Duration::from_millis(25);
 
 /// An agent message queued for Raft. Heartbeats bypass the queue, so a slow disk cannot expire a node's lease.
 enum Report {
@@ -44,6 +50,8 @@ struct Session {
     sender: mpsc::Sender<v1::ServerMessage>,
     fence: CancellationToken,
     delivery: Mutex<DeliveryState>,
+    /// The agent has the feature `ENDPOINT_CHANGES`.
+    takes_changes: bool,
     /// Notified when the node's assignment set may have changed or must be resent.
     news: Arc<Notify>,
 }
@@ -62,8 +70,10 @@ pub(super) async fn open(
         return Err(Status::invalid_argument("the first message of a session must be a hello"));
     };
     let wants_token = hello.wants_join_token && *caller == Caller::Local;
-    let knows_images = hello.hello.as_ref().is_some_and(|h| h.features.iter().any(|f| f == proto::hello::IMAGES));
-    let knows_streams = hello.hello.as_ref().is_some_and(|h| h.features.iter().any(|f| f == proto::hello::STREAMS));
+    let knows_streams = has_feature(hello.hello.as_ref(), proto::hello::STREAMS);
+    let knows_images = has_feature(hello.hello.as_ref(), proto::hello::IMAGES);
+    let takes_changes = has_feature(hello.hello.as_ref(), ENDPOINT_CHANGES);
+    let key_was_dropped = door.state.borrow().version() < WIREGUARD && hello.node.iter().any(|n| n.wireguard.is_some());
     let node = greet(&door, caller, hello).await?;
     let (id, Line { fence, news }) = door.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
@@ -76,10 +86,22 @@ pub(super) async fn open(
     }
     // The receiver is gone only when this server stops.
     let _ = door.leases.send(LeaseEvent::Heard(node));
-    let session = Arc::new(Session { door, node, id, sender, fence: fence.clone(), delivery: Mutex::default(), news });
+    let session = Arc::new(Session {
+        door,
+        node,
+        id,
+        sender,
+        fence: fence.clone(),
+        delivery: Mutex::default(),
+        takes_changes,
+        news,
+    });
     session.send(ToAgent::Welcome(session.welcome())).await;
     if wants_token {
         tokio::spawn(session.clone().offer_token());
+    }
+    if key_was_dropped {
+        tokio::spawn(session.clone().end_at_upgrade());
     }
     let (reports, waiting) = mpsc::channel(REPORTS_WAITING);
     tokio::spawn(session.clone().write_changes());
@@ -94,7 +116,7 @@ async fn greet(door: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<N
     let theirs = hello.hello.ok_or_else(|| Status::invalid_argument("hello: missing"))?;
     proto::hello::admit(&mine, &theirs).map_err(|e| Status::failed_precondition(e.to_string()))?;
     let info: NodeInfo = required("node", hello.node).map_err(|e| Status::invalid_argument(e.to_string()))?;
-    let node = info.id;
+    let (node, info) = (info.id, storable(info, &state));
     caller.speaks_for(node)?;
     if state.was_node_removed(node) {
         return Err(access::removed(&state, node));
@@ -112,6 +134,11 @@ async fn greet(door: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<N
     }
 }
 
+/// The facts that all servers understand.
+fn storable(info: NodeInfo, state: &State) -> NodeInfo {
+    NodeInfo { wireguard: info.wireguard.filter(|_| state.version() >= WIREGUARD), ..info }
+}
+
 fn unavailable(error: &ProposeError) -> Status {
     Status::unavailable(error.to_string())
 }
@@ -121,7 +148,8 @@ fn unavailable(error: &ProposeError) -> Status {
 impl Session {
     fn welcome(&self) -> v1::Welcome {
         let state = self.door.state.borrow();
-        let hello = proto::hello::hello(state.cluster(), state.epoch());
+        let mut hello = proto::hello::hello(state.cluster(), state.epoch());
+        hello.features.push(ENDPOINT_CHANGES.to_owned());
         v1::Welcome { hello: Some(hello), session: self.id.0, lease_ms: LEASE_MS }
     }
 
@@ -142,6 +170,9 @@ impl Session {
         self.news.notify_one();
         servers.mark_changed();
         let mut version = self.door.state.borrow().version();
+        let (mut sent_table, mut draining) = (Arc::default(), DrainingTasks::default());
+        let mut confirmations = tokio::time::interval(CONFIRMATIONS_EVERY);
+        confirmations.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = self.fence.cancelled() => return,
@@ -164,6 +195,7 @@ impl Session {
                         continue;
                     };
                     if !self.delivery().is_news(&set) { continue }
+                    draining.follow(&set);
                     if !self.send(ToAgent::Assignments((&set).into())).await { return }
                 }
                 changed = servers.changed() => {
@@ -174,11 +206,37 @@ impl Session {
                 changed = tables.changed() => {
                     if changed.is_err() { return }
                     let table = tables.borrow_and_update().clone();
-                    self.delivery().sent_table(&table);
-                    if !self.send(ToAgent::Endpoints((&*table).into())).await { return }
+                    if !self.send(self.table_message(&table, &sent_table)).await { return }
+                    sent_table = table;
+                }
+                _ = confirmations.tick(), if self.takes_changes && draining.any_waits() => {
+                    let Some(news) = draining.check(&sent_table, &self.door.loaded()) else { continue };
+                    let waits_for = news.into_iter().map(|(task, items)| (task.0, v1::StringList { items })).collect();
+                    if !self.send(ToAgent::Deregistrations(v1::Deregistrations { waits_for })).await { return }
                 }
             }
         }
+    }
+
+    /// The whole table at first, and after the agent missed something; else its changes.
+    fn table_message(&self, table: &EndpointTable, previous: &EndpointTable) -> ToAgent {
+        let has_previous = {
+            let mut delivery = self.delivery();
+            let had = delivery.table();
+            delivery.sent_table(table);
+            had.is_some()
+        };
+        match self.takes_changes && has_previous {
+            true => ToAgent::EndpointChanges((&table.changes_since(previous)).into()),
+            false => ToAgent::Endpoints(table.into()),
+        }
+    }
+
+    /// Makes the agent say hello again once its WireGuard key can be stored.
+    async fn end_at_upgrade(self: Arc<Self>) {
+        let mut states = self.door.state.clone();
+        self.fence.run_until_cancelled(async { states.wait_for(|s| s.version() >= WIREGUARD).await.is_ok() }).await;
+        self.fence.cancel();
     }
 
     /// Sends the agent on this host a join token, once servers have TCP addresses, so that it can fail over to them.
@@ -223,6 +281,7 @@ impl Session {
         self.door.switchboard.unplug(self.node, self.id);
         if self.door.end_session(self.node, self.id) {
             tracing::info!(node = %self.node, session = self.id.0, "agent disconnected");
+            self.door.loaded().remove(&self.node);
             let _ = self.door.leases.send(LeaseEvent::Closed(self.node));
         }
     }
@@ -234,11 +293,18 @@ impl Session {
             FromAgent::Heartbeat(beat) => {
                 let _ = self.door.leases.send(LeaseEvent::Heard(self.node));
                 let has = (Revision(beat.assignment_revision), Revision(beat.endpoint_revision));
+                if !self.takes_changes {
+                    self.door.loaded().insert(self.node, has.1);
+                }
                 if self.delivery().beat(has.0, has.1) {
                     tracing::warn!(node = %self.node, "the agent missed an assignment or endpoint update; resending");
                     self.news.notify_one();
                 }
                 self.send(ToAgent::Heartbeat(v1::HeartbeatEcho { number: beat.number })).await;
+                return Ok(());
+            }
+            FromAgent::LoadedEndpoints(revision) => {
+                self.door.loaded().insert(self.node, Revision(revision));
                 return Ok(());
             }
             FromAgent::Images(answers) => {
@@ -301,6 +367,7 @@ impl Session {
         if info.id != self.node {
             return Err(format!("the agent sent the fingerprint of another node, {}", info.id));
         }
+        let info = storable(info, &self.door.state.borrow());
         let logged = self.propose(Command::RegisterNode { info }).await;
         logged.then_some(()).ok_or_else(|| "cannot commit the node's fingerprint".to_owned())
     }

@@ -2,20 +2,32 @@
 //!
 //! The protobuf message contains its service key while the domain type is a map value, so conversions use the pair.
 
-use std::collections::BTreeMap;
+use imbl::OrdMap;
+use std::sync::Arc;
 
 use super::spec::{aliases_from, aliases_to, links_from};
 use super::{ConvertError, hex_id, list_from, list_to, or_default, parsed_list, required, texts};
 use crate::endpoint::{
-    Endpoint, EndpointState, EndpointTable, NamedPort, OverlayNode, ServiceEndpoints, ServiceNetwork,
+    Endpoint, EndpointChanges, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork,
 };
 use crate::id::{ServiceKey, Slot, TaskId};
+use crate::overlay::OverlayNode;
 use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
 use crate::v1;
 
 mirror!(NamedPort { name: same, port: port, protocol: word });
-mirror!(OverlayNode { id: hex, name: same, network: message, address: text_if, up: same });
+mirror!(OverlayNode {
+    id: hex,
+    name: same,
+    network: message,
+    address: text_if,
+    up: same,
+    wireguard: message_if,
+    encrypt: same,
+    behind_nat: same
+});
+mirror!(EndpointChanges { changed: message, removed: list, same_nodes: same });
 mirror!(Ranges { containers: text, services: text });
 mirror!(ServiceNetwork {
     address: text_if,
@@ -54,7 +66,7 @@ fn state(w: &v1::Endpoint) -> Result<EndpointState, ConvertError> {
 
 impl From<&EndpointTable> for v1::EndpointTable {
     fn from(t: &EndpointTable) -> Self {
-        let services = t.services.iter().map(v1::ServiceEndpoints::from).collect();
+        let services = t.services.iter().map(|(key, service)| (key, &**service).into()).collect();
         v1::EndpointTable {
             epoch: t.epoch.0,
             revision: t.revision.0,
@@ -68,14 +80,14 @@ impl From<&EndpointTable> for v1::EndpointTable {
 impl TryFrom<v1::EndpointTable> for EndpointTable {
     type Error = ConvertError;
     fn try_from(w: v1::EndpointTable) -> Result<Self, ConvertError> {
-        let mut services = BTreeMap::new();
+        let mut services = OrdMap::new();
         for (i, wire) in w.services.into_iter().enumerate() {
             let at = |e: ConvertError| e.under(format!("services[{i}]"));
             let (key, endpoints) = <(ServiceKey, ServiceEndpoints)>::try_from(wire).map_err(at)?;
             if services.contains_key(&key) {
                 return Err(at(ConvertError::new(format!("{key} is in the table twice")).under("service")));
             }
-            services.insert(key, endpoints);
+            services.insert(key, Arc::new(endpoints));
         }
         let ranges = from_wire!(message_if "ranges", w.ranges);
         Ok(EndpointTable {

@@ -3,6 +3,7 @@
 use super::{ConvertError, required};
 use crate::id::TaskId;
 use crate::node::{ForwardStatus, NodeConditions, NodeInfo, Stranger};
+use crate::overlay::WireguardInfo;
 use crate::v1;
 
 mirror!(NodeInfo {
@@ -17,6 +18,7 @@ mirror!(NodeInfo {
     addresses: texts,
     labels: same,
     features: set,
+    wireguard: message_if,
 });
 mirror!(NodeConditions {
     engine_problem: same,
@@ -26,6 +28,7 @@ mirror!(NodeConditions {
     network_problem: same,
     network_repair: same,
 });
+mirror!(WireguardInfo { public_key: text, port: port });
 mirror!(ForwardStatus { service: message, port: message, bound: port_or_zero, problem: same });
 
 impl From<&Stranger> for v1::Stranger {

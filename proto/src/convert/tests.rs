@@ -393,13 +393,16 @@ fn table() -> EndpointTable {
     EndpointTable {
         epoch: Epoch(5),
         revision: Revision(6),
-        services: BTreeMap::from([(key(), endpoints)]),
-        nodes: vec![crate::endpoint::OverlayNode {
+        services: [(key(), endpoints)].into_iter().collect(),
+        nodes: vec![crate::overlay::OverlayNode {
             id: NodeId(3),
             name: "alpha".to_owned(),
             network: NodeNetwork { subnet: [10, 210, 2, 0].into(), prefix: 24, gateway: [10, 210, 2, 1].into() },
             address: Some([10, 0, 0, 3].into()),
             up: true,
+            wireguard: node().wireguard,
+            encrypt: true,
+            behind_nat: true,
         }],
         ranges: crate::ranges::choose_range(&[], 16),
     }
@@ -439,6 +442,7 @@ fn node() -> NodeInfo {
         addresses: vec!["fe80::1".parse().expect("address")],
         labels: pairs("disk", "fast"),
         features: ["ipv6".to_owned()].into(),
+        wireguard: Some(crate::overlay::WireguardInfo { public_key: crate::overlay::WireguardKey([7; 32]), port: 51 }),
     }
 }
 

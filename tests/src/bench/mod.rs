@@ -7,6 +7,7 @@ pub mod doors;
 pub mod engine;
 pub mod idle;
 pub mod log;
+pub mod many_services;
 pub mod names;
 pub mod network;
 pub mod replicas;

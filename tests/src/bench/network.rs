@@ -1,42 +1,33 @@
 //! Throughput, connections and DNS answers between containers, beside a plain Docker network on a host without our
-//! rules; published ports; and the time to load and change the rules. Needs iperf3, wrk, nginx and dnsperf.
+//! rules; published ports; tunnels. Needs iperf3, wrk, nginx, dnsperf and wireguard-go.
 //!
 //! `WHERRY_OLD_PROGRAM` names the `wherry` of an earlier commit, to compare published ports with.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
-use std::time::Instant;
-
-use agent::network::nftables::{self, Table};
-use agent::network::overlay::Tunnel;
-use agent::network::peer_probe::TunnelHealth;
-use agent::network::plan::NetworkPlan;
-use agent::network::ruleset::ruleset;
-use proto::assignment::NodeNetwork;
-use proto::endpoint::{Endpoint, EndpointState, ServiceEndpoints, ServiceNetwork};
-use proto::id::{NodeId, ServiceKey, Slot, TaskId};
 
 use super::report::{Report, Values};
 use crate::docker::cluster::Cluster;
 use crate::docker::dev::{project, service};
 use crate::docker::host::Host;
 use crate::docker::netns::Netns;
+use crate::docker::wireguard_go::WireguardGo;
 use crate::docker::{IMAGE, until_true};
+use rustix::process::Signal;
 
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 7;
 
 /// What is measured, its unit, and the script that prints it for the address in `$to`.
 type Meter = (&'static str, &'static str, &'static str);
-const THROUGHPUT: Meter = ("throughput", "Mbit/s", "iperf3 -c $to -t 2 -f m | awk '/receiver/ {print $7}'");
+const THROUGHPUT: Meter = ("throughput", "Mbit/s", "iperf3 -c $to -t 1 -f m | awk '/receiver/ {print $7}'");
 const CONNECTIONS: Meter =
-    ("connections", "/s", "wrk -t 1 -c 16 -d 2 -H 'Connection: close' http://$to/ | awk '/^Requests/ {print $2}'");
+    ("connections", "/s", "wrk -t 1 -c 16 -d 1 -H 'Connection: close' http://$to/ | awk '/^Requests/ {print $2}'");
 const ANSWERS: Meter =
-    ("DNS answers", "/s", "yes 'web A' | dnsperf -s $to -l 2 -c 8 -q 100 | awk '/Queries per second/ {print $4}'");
+    ("DNS answers", "/s", "yes 'web A' | dnsperf -s $to -l 1 -c 8 -q 100 | awk '/Queries per second/ {print $4}'");
 
 pub fn run(report: &mut Report) {
     report.part("network");
-    rules(report);
+    super::many_services::run(report);
     one_host(report);
     two_hosts(report);
 }
@@ -130,12 +121,20 @@ fn two_hosts(report: &Report) {
         namespace_of(host, "it")
     });
     let _servers = [&web.net, &plain_web].map(LoadServers::start);
-    compare(
-        report,
-        THROUGHPUT,
-        ("between hosts", &client.net, web.address),
-        ("VXLAN by hand", &plain_client, [10, 254, 2, 2].into()),
-    );
+    let far = [10, 254, 2, 2].into();
+    compare(report, THROUGHPUT, ("between hosts", &client.net, web.address), ("VXLAN by hand", &plain_client, far));
+
+    cluster.hosts[1].end("agent", Signal::TERM);
+    cluster.hosts[1].cluster(&["join", "10.88.0.1", "--name", "pi", "--encrypt"]).expect(0);
+    let ends = [1, 2].map(|own| WireguardGo::start(&plain.hosts[own - 1].net, &format!("10.253.0.{own}/24")));
+    for (own, other) in [(1, 2), (2, 1)] {
+        let key = &ends[other - 1].public_key;
+        ends[own - 1].add_peer(&format!("{key} allowed-ips 10.253.0.{other} endpoint 10.88.0.{other}:51820"));
+        plain.hosts[own - 1].net.sh(&format!("ip link set vx mtu 1390 type vxlan remote 10.253.0.{other}"));
+    }
+    until_true("ours is encrypted", || [&client, &web].iter().all(|task| task.net.sh("ip route").contains("mtu 1390")));
+    let by_hand = ("VXLAN in wireguard-go by hand", &plain_client, far);
+    compare(report, THROUGHPUT, ("between hosts, encrypted", &client.net, web.address), by_hand);
 }
 
 fn namespace_of(host: &Host, container: &str) -> Netns {
@@ -177,67 +176,4 @@ impl Drop for LoadServers {
             let _ = server.kill().and_then(|()| server.wait());
         }
     }
-}
-
-fn rules(report: &Report) {
-    let milliseconds = |act: &dyn Fn()| {
-        let begun = Instant::now();
-        act();
-        begun.elapsed().as_secs_f64() * 1e3
-    };
-    let [many, few] = [5_000, 50].map(|services| {
-        let (before, after) = (rules_of(services, 5), rules_of(services, 4));
-        let (load, change) = (before.iter().map(Table::load).collect::<String>(), after[0].changes_since(&before[0]));
-        let commit = |script: &String| milliseconds(&|| nftables::run(script).expect("the kernel takes it"));
-        let rounds = [(); ROUNDS].map(|()| {
-            Netns::empty().enter(|| {
-                [
-                    commit(&load),
-                    commit(&change),
-                    milliseconds(&|| drop(rules_of(services, 4)[0].changes_since(&before[0]))),
-                ]
-            })
-        });
-        [0, 1, 2].map(|at| Values::of(rounds.iter().map(|round| round[at]).collect::<Vec<_>>()))
-    });
-    for (at, what) in ["loading the rules", "committing one change", "working out names and rules"].iter().enumerate() {
-        report.against(&format!("{what}, 5 000 services of 5 tasks"), &many[at], "50 services", &few[at], "ms");
-    }
-}
-
-/// A node's rules for so many services of five tasks on other nodes; the first service has `tasks_of_first`.
-pub fn rules_of(services: u32, tasks_of_first: u32) -> [Table; 2] {
-    let mut plan =
-        NetworkPlan::empty(NodeNetwork { subnet: [10, 210, 0, 0].into(), prefix: 24, gateway: [10, 210, 0, 1].into() });
-    let table = Arc::make_mut(&mut plan.table);
-    table.ranges = proto::ranges::choose_range(&[], 16);
-    for n in 0..services {
-        let endpoint = |slot: u32| Endpoint {
-            task: TaskId((n * 5 + slot).into()),
-            slot: Slot(slot),
-            node: NodeId(1),
-            addresses: vec![Ipv4Addr::from(0x0ad2_0100 + n * 5 + slot).into()],
-            state: EndpointState::Ready,
-            incarnation: 1,
-            sequence: 1,
-        };
-        let key = ServiceKey {
-            project: format!("p{}", n / 10).parse().expect("a name"),
-            service: format!("s{n}").parse().expect("a name"),
-        };
-        let network = ServiceNetwork {
-            address: Some(Ipv4Addr::from(0x0ad3_0001 + n)),
-            aliases: [(format!("{}_default", key.project), [].into())].into(),
-            ..ServiceNetwork::default()
-        };
-        let endpoints = (1..=if n == 0 { tasks_of_first } else { 5 }).map(endpoint).collect();
-        table.services.insert(key, ServiceEndpoints { endpoints, network, ..ServiceEndpoints::default() });
-    }
-    let tunnel = |n: u8| Tunnel {
-        network: NodeNetwork { subnet: [10, 210, n, 0].into(), prefix: 24, gateway: [10, 210, n, 1].into() },
-        host: [10, 88, 0, n].into(),
-        mtu: 1450,
-        health: TunnelHealth::Works,
-    };
-    ruleset(&plan, &plan.zone(), "wh0", "02:00:00:00:00:01", &(1..=100).map(tunnel).collect::<Vec<_>>()).tables
 }

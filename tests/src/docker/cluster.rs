@@ -27,6 +27,9 @@ impl Cluster {
             let starting: Vec<_> = (0..count).map(|_| scope.spawn(Host::bare)).collect();
             starting.into_iter().map(|host| host.join().expect("its engine starts")).collect()
         });
+        // Else each `apply` waits for a registry's name to time out.
+        switch.sh("echo 0 >/proc/sys/net/ipv4/icmp_ratemask
+             nft 'table ip offline { chain c { type filter hook prerouting priority 0; udp dport 53 reject; }; }'");
         for (at, host) in hosts.iter().enumerate() {
             switch.sh(&format!(
                 "ip link add port{at} up master switch type veth peer name wire netns {}",

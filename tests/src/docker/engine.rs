@@ -249,7 +249,12 @@ pub fn kill(container: &str) {
 /// # Panics
 /// When it refuses.
 pub fn post(path: &str, body: &str) -> String {
-    let mut stream = UnixStream::connect(socket()).expect("the engine listens");
+    post_at(socket().as_ref(), path, body)
+}
+
+/// The same of another engine than the machine's.
+pub fn post_at(socket: &std::path::Path, path: &str, body: &str) -> String {
+    let mut stream = UnixStream::connect(socket).expect("the engine listens");
     let head =
         format!("POST {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all(format!("{head}{body}").as_bytes()).expect("the engine reads");

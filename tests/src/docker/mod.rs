@@ -20,6 +20,7 @@ pub mod proxy;
 pub mod servers;
 pub mod traces;
 pub mod wire;
+pub mod wireguard_go;
 
 use std::time::{Duration, Instant};
 

@@ -76,7 +76,7 @@ impl World {
 
     pub(super) fn networks(&mut self) -> Done {
         for (key, service) in endpoints(&self.state).services {
-            let network = service.network;
+            let network = &service.network;
             let address = network.address.map_or("no address".to_owned(), |address| address.to_string());
             let (names, internal) =
                 (network.names().collect::<Vec<_>>().join(" "), if network.internal { ", internal" } else { "" });

@@ -3,11 +3,11 @@
 //! What a round leads to (`leader::term`), which session counts (`dispatcher::sessions`) and what an agent is told
 //! (`dispatcher::delivery_state`) is production's; how a loop waits is restated here.
 
-use orchestrator::dispatcher::delivery_state::{DeliveryState, moved_table};
+use orchestrator::dispatcher::delivery_state::DeliveryState;
 use orchestrator::dispatcher::sessions::Sessions;
 use orchestrator::engine::affected_nodes::news;
 use orchestrator::engine::model::Asker;
-use orchestrator::engine::{Command, Leases, Outcome, Stamped, State, assignments, endpoints};
+use orchestrator::engine::{Command, EndpointProjection, Leases, Outcome, Stamped, State, assignments, endpoints};
 use orchestrator::leader::LeaseEvent;
 use orchestrator::leader::term::{LeaderTerm, PAUSE_MS, raised};
 use proto::assignment::AssignmentSet;
@@ -50,6 +50,7 @@ pub struct Leader {
     judgement: LeaderTerm,
     sessions: Sessions<u64>,
     table: Arc<EndpointTable>,
+    endpoints: EndpointProjection,
     /// The State that the table is of.
     projected: State,
     proposing: bool,
@@ -108,6 +109,7 @@ impl Leader {
             judgement: LeaderTerm::begin(&State::empty(), Time(0)),
             sessions: Sessions::default(),
             table: Arc::default(),
+            endpoints: EndpointProjection::new(&State::empty()),
             projected: State::empty(),
             proposing: false,
             wake: 0,
@@ -177,7 +179,8 @@ impl World {
         leader.began = self.now;
         leader.base = self.state.clock();
         leader.judgement = LeaderTerm::begin(&self.state, leader.base);
-        leader.table = Arc::new(endpoints(&self.state));
+        leader.endpoints = EndpointProjection::new(&self.state);
+        leader.table = Arc::new(leader.endpoints.table().clone());
         leader.projected = self.state.clone();
         if self.leader.term > 1 {
             self.saw(Trouble::LeaderChange);
@@ -387,10 +390,13 @@ impl World {
         }
         self.leader.publishing = false;
         let before = std::mem::replace(&mut self.leader.projected, self.state.clone());
-        if let Some(table) = moved_table(&self.leader.table, &self.state) {
+        if self.leader.endpoints.advance(&self.state) {
             assert!(news(&before, &self.state).names, "names moved and nobody is told");
-            self.leader.table = Arc::new(table);
+            let changes = self.leader.endpoints.table().changes_since(&self.leader.table);
+            Arc::make_mut(&mut self.leader.table).apply(changes);
         }
+        let whole = EndpointTable { revision: self.leader.table.revision, ..endpoints(&self.state) };
+        assert_eq!(*self.leader.table, whole, "the changes do not add up to the table");
         let agents: Vec<usize> = self.leader.links.keys().copied().collect();
         agents.into_iter().for_each(|agent| self.publish_now(agent));
     }

@@ -8,22 +8,27 @@ use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::dev::project;
 use tests::docker::host::Host;
 use tests::docker::netns::{Netns, SILENCE, echo, exchange};
-use tests::docker::until_true;
+use tests::docker::{until, until_true};
 
 use crate::docker_rules::under_each;
 use crate::setup::{PORT, idle, resolve, serving};
 
-fn on(node: &str, name: &str, keys: &str) -> String {
+pub fn on(node: &str, name: &str, keys: &str) -> String {
     idle(name, &format!("deploy: {{placement: {{constraints: [node.hostname == {node}]}}}} | {keys}"))
 }
 
 /// Small and large transfers pass, and the server sees `client`.
 #[track_caller]
-fn transfers(from: &Netns, to: (IpAddr, u16), client: IpAddr) {
+pub fn transfers(from: &Netns, to: (IpAddr, u16), client: IpAddr) {
     let (stream, greeting) = from.connect(to).expect("TCP connects");
     assert_eq!([greeting.client, from.udp(to).client], [client; 2]);
-    echo(&stream, 64 << 10).expect("a large transfer passes");
+    echo(&stream, 1).and_then(|()| echo(&stream, 64 << 10)).expect("a small and a large transfer pass");
     exchange(&from.udp_socket(to.into(), SILENCE * 20), 64_000).expect("a large datagram passes");
+}
+
+/// What `ctl get nodes` says is wrong.
+pub fn node_problems(server: &Host) -> String {
+    server.get("nodes").iter().filter_map(|node| node["reason"].as_str()).collect()
 }
 
 /// Freezes the agent until its node `is_lost`, then kills it. Killed at once, it would be given time to restart.
@@ -98,7 +103,7 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     first.apply(&project("p", &[on("pi", "client", ""), on("pi-2", "web", "")]));
     let (client, web) = (first.task("p-client-1"), serving(second, "p-web-1"));
-    let reasons = || first.get("nodes").iter().filter_map(|node| node["reason"].as_str()).collect::<String>();
+    let reasons = || node_problems(first);
     let works = || {
         until_true("the tunnel works", || !client.net.is_cut_from((web.address, PORT)) && reasons().is_empty());
         transfers(&client.net, (web.address, PORT), client.address);
@@ -112,15 +117,32 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     }
 
     second.net.sh("iptables -A INPUT -p udp --dport 4789 -j DROP");
-    until_true("a closed port is named", || reasons().contains("allow UDP port 4789 between this host and 10.88.0.2"));
-    second.net.sh("iptables -R INPUT 1 -p udp -m length --length 1301:1500 -j DROP");
+    until_true("a closed port is named", || reasons().contains("allow UDP port 4789 from 10.88.0.1 to 10.88.0.2"));
+    // A card that does not finish an inner UDP checksum leaves the sum of the pseudo header there, as a veth does.
+    let unfinished = 0x0ad2 + 0x0001 + 0x0ad2 + 0x0101 + 17 + 10;
+    second.net.sh(&format!(
+        "nft 'table ip card {{ chain in {{ type filter hook input priority 0; udp dport 4789 @th,448,16 {unfinished} drop; }}; }}'
+         iptables -D INPUT -p udp --dport 4789 -j DROP"
+    ));
+    let remedy = until("checksum offload is named", || Some(reasons().split('`').nth(1)?.to_owned()));
+    first.net.sh(&remedy);
+    works();
+    second.net.sh("iptables -A INPUT -p udp -m length --length 1301:1500 -j DROP");
     until_true("a narrow path is named", || reasons().contains("those of 1500 bytes do not"));
     cluster.hosts.iter().for_each(|host| drop(host.net.sh("ip link set wire mtu 1300")));
     works();
 
     second.end("agent", Signal::TERM);
-    second.cluster(&["join", "10.88.0.1", "--name", "pi", "--advertise-ip", "198.51.100.2"]).expect(0);
-    until_true("a public address gets no tunnel", || reasons().contains("pi-2 has the public address"));
+    second.net.sh("ip addr add 10.88.0.22/24 dev wire");
+    cluster
+        .switch
+        .sh("nft 'table bridge cloud { chain c { type filter hook forward priority 0; ip saddr 10.88.0.22 drop; }; }'");
+    second.cluster(&["join", "10.88.0.1", "--name", "pi", "--advertise-ip", "10.88.0.22"]).expect(0);
+    until_true("a source check is named", || reasons().contains("which a cloud's source check drops"));
+
+    second.end("agent", Signal::TERM);
+    second.cluster(&["join", "10.88.0.1", "--name", "pi", "--advertise-ip", "10.88.0.1"]).expect(0);
+    until_true("one address for two gets no tunnel", || reasons().contains("both have the address 10.88.0.1"));
     let tunnels = || first.net.sh("ip link; ip route show table all; ip neigh");
     let is_gone = || ["wx-", "onlink", "PERMANENT"].iter().all(|ours| !tunnels().contains(ours));
     until_true("its entries are removed", is_gone);
@@ -131,4 +153,34 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     works();
     lose_agent(second, || first.ctl(&["node", "remove", "pi-2"]).exit == 0);
     until_true("its entries are removed", is_gone);
+}
+
+#[test]
+fn an_update_waits_for_a_node_that_still_sends_to_the_old_task() {
+    let cluster = Cluster::of(2);
+    let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
+    let deploy = "deploy: {placement: {constraints: [node.hostname == pi]}, update_config: {monitor: 100ms}}";
+    let release = |n: u32| {
+        let web = idle("web", &format!("{deploy} | environment: [N={n}] | x-wherry: {{drain: 100ms}}"));
+        project("p", &[web, idle("api", "deploy: {mode: global}"), idle("client", "deploy: {mode: global}")])
+    };
+    first.apply(&release(1));
+    let (old, client) = (serving(first, "p-web-1"), second.task("p-client-2"));
+
+    let _apis = [serving(first, "p-api-1"), serving(second, "p-api-2")];
+    let api = resolve(&client, "api")[0];
+    let answering = |from: &Netns| (0..30).map(|_| from.tcp((api, PORT)).server).collect::<BTreeSet<_>>();
+    until_true("evenly spread services stay on their node", || answering(&client.net).iter().eq(["p-api-2"]));
+    until_true("a single caller uses all nodes", || answering(&old.net).len() == 2);
+
+    let web = resolve(&client, "web")[0];
+    kill_process(second.process("dataplane"), Signal::STOP).expect("it runs");
+    std::fs::write(first.path("next.yaml"), release(2)).expect("a writable directory");
+    first.ctl(&["apply", "-f", &first.path("next.yaml"), "--no-wait"]).expect(0);
+    until_true("the node is named", || {
+        first.ctl(&["rollout", "status", "p/web"]).out.contains("load balancing on pi-2")
+    });
+    assert_eq!(client.net.tcp((web, PORT)).server, "p-web-1");
+    kill_process(second.process("dataplane"), Signal::CONT).expect("it is there");
+    until_true("the old task goes", || first.engine.attempt(&["inspect", &old.container]).is_err());
 }

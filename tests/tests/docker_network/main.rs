@@ -8,6 +8,7 @@ mod clustered_software;
 mod dead_answers;
 mod demo;
 mod docker_rules;
+mod encryption;
 mod many_services;
 mod modes;
 mod published_ports;

@@ -1,6 +1,5 @@
 //! Packets at the resolver: every one is answered by something sound, forwarded or dropped.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use agent::dns::packet::{Step, Transport, UDP_MAX_BYTES, respond};
@@ -90,7 +89,7 @@ fn table() -> EndpointTable {
     let key =
         |name: &str| ServiceKey { project: "shop".parse().expect("a name"), service: name.parse().expect("a name") };
     // More of them than a reply over UDP can hold.
-    let services = BTreeMap::from([(key("web"), service(90)), (key("idle"), service(0))]);
+    let services = [(key("web"), service(90)), (key("idle"), service(0))].into_iter().collect();
     EndpointTable { services, ..EndpointTable::default() }
 }
 

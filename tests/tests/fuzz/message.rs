@@ -257,6 +257,7 @@ fn state() -> State {
         addresses: Vec::new(),
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
+        wireguard: None,
     };
     for command in [
         Command::Bootstrap { cluster: ClusterId(7), ranges },

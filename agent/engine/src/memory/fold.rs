@@ -174,7 +174,7 @@ impl TaskMemory {
     pub(super) fn fold_stopping(&mut self, assignment: &Assignment, observed: &Observed, now: Time, wall: Wall) {
         if self.stopping.is_none() {
             let has_endpoint = self.status.is_ready() && !assignment.addresses.is_empty();
-            self.stopping = Some(Stopping { drains_since: has_endpoint.then_some(now) });
+            self.stopping = Some(Stopping { drains_since: has_endpoint.then_some(now), is_registered: None });
         }
         self.suspect = false;
         self.condemned = None;

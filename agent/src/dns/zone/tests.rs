@@ -1,6 +1,7 @@
 //! What each form of a name answers, as text in and text out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use hickory_proto::op::Query;
 use hickory_proto::rr::{Name, RData, RecordType};
@@ -259,10 +260,10 @@ proptest! {
 #[test]
 fn a_service_answers_to_its_aliases_in_its_own_project() {
     let mut table = service_of("shop/web", &[("10.210.1.1", Ready), ("10.210.1.2", Starting)]);
-    let mut other = service_of("shop/db", &[("10.210.1.3", Ready)]);
-    table.services.append(&mut other.services);
+    let other = service_of("shop/db", &[("10.210.1.3", Ready)]);
+    table.services.extend(other.services);
     let aliases = ["www", "mail.example.com", "db"].map(str::to_owned);
-    table.services.get_mut(&key("shop/web")).expect("there").aliases = aliases.into();
+    Arc::make_mut(table.services.get_mut(&key("shop/web")).expect("there")).aliases = aliases.into();
     let zone = zone_of(&table);
     let client = "10.210.1.3".parse().ok();
     let ready = |name: &str, client| {
@@ -295,7 +296,7 @@ fn told(zone: &Zone, client: &str, name: &str) -> String {
 fn a_name_answers_as_soon_as_something_runs() {
     let of = |endpoints: &[(&str, EndpointState)]| {
         let mut table = service_of("shop/web", endpoints);
-        table.services.append(&mut service_of("shop/app", &[("10.210.1.9", Ready)]).services);
+        table.services.extend(service_of("shop/app", &[("10.210.1.9", Ready)]).services);
         zone_of(&table)
     };
     let app = "10.210.1.9";
@@ -321,7 +322,7 @@ fn a_name_answers_as_soon_as_something_runs() {
 #[test]
 fn a_task_has_the_name_of_its_container() {
     let mut table = service_of("shop/web-app", &[("10.210.1.1", Ready), ("10.210.1.2", Running)]);
-    table.services.append(&mut service_of("shop/mail.in", &[("10.210.1.3", Ready)]).services);
+    table.services.extend(service_of("shop/mail.in", &[("10.210.1.3", Ready)]).services);
     let zone = zone_of(&table);
     let client = "10.210.1.3";
     assert_eq!(told(&zone, client, "shop-web-app-2."), "10.210.1.2");
@@ -338,10 +339,10 @@ fn a_task_has_the_name_of_its_container() {
 fn links_are_names_for_one_service_alone() {
     let mut table = service_of("shop/old", &[("10.210.1.1", Ready)]);
     for (name, address) in [("shop/new", "10.210.1.2"), ("shop/db1", "10.210.1.3"), ("shop/db2", "10.210.1.4")] {
-        table.services.append(&mut service_of(name, &[(address, Ready)]).services);
+        table.services.extend(service_of(name, &[(address, Ready)]).services);
     }
     for (service, database) in [("shop/old", "db1"), ("shop/new", "db2")] {
-        let links = &mut table.services.get_mut(&key(service)).expect("there").links;
+        let links = &mut Arc::make_mut(table.services.get_mut(&key(service)).expect("there")).links;
         links.insert("database".to_owned(), database.parse().expect("a name"));
         links.insert("db.internal".to_owned(), database.parse().expect("a name"));
         links.insert("gone".to_owned(), "nobody".parse().expect("a name"));

@@ -15,6 +15,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// Bytes in flight in one direction of one connection.
 const BUFFER_BYTES: usize = 16 << 10;
+/// The same once a read has filled the buffer: a bulk transfer then needs a quarter of the system calls and packets.
+const BULK_BUFFER_BYTES: usize = 64 << 10;
 /// After the endpoint has responded early and stopped reading: close once the client is idle for this long.
 const SILENT_WITHIN: Duration = Duration::from_secs(1);
 /// After the endpoint has responded early and stopped reading: how long the client may keep sending.
@@ -101,10 +103,10 @@ fn end_after(refused: &io::Error, answer: &Why) -> End {
 }
 
 async fn pass<'a>(mut from: ReadHalf<'a>, mut to: WriteHalf<'_>) -> HalfClosed<'a> {
-    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
     let mut any = false;
     let why = loop {
-        let length = match from.read(&mut buffer).await {
+        let length = match from.read_buf(&mut buffer).await {
             Ok(length) => length,
             Err(_) => break Why::Source,
         };
@@ -112,8 +114,12 @@ async fn pass<'a>(mut from: ReadHalf<'a>, mut to: WriteHalf<'_>) -> HalfClosed<'
             break to.shutdown().await.map_or_else(Why::Sink, |()| Why::Whole);
         }
         any = true;
-        if let Err(error) = to.write_all(&buffer[..length]).await {
+        if let Err(error) = to.write_all(&buffer).await {
             break Why::Sink(error);
+        }
+        buffer.clear();
+        if length == BUFFER_BYTES {
+            buffer.reserve_exact(BULK_BUFFER_BYTES);
         }
     };
     HalfClosed { from, any, why }

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,6 +57,8 @@ impl Port {
 
 /// Accepts until `stop`. Established connections stay open.
 pub(super) async fn accept(listener: TcpListener, port: Arc<Port>, stop: CancellationToken) {
+    // Accepted connections inherit it.
+    tune(&listener);
     while let Some(next) = stop.run_until_cancelled(next(&listener, &port.places)).await {
         match next {
             Ok((client, place)) => {
@@ -84,7 +87,6 @@ async fn serve(mut client: TcpStream, shared: &Shared) {
     let Some(mut endpoint) = connect(shared, from).await else {
         return reset(&client);
     };
-    tune(&client);
     tune(&endpoint);
     if both_ways(&mut client, &mut endpoint).await == End::Broken {
         // Reset both sides, so that neither mistakes the failure for a clean close.
@@ -138,9 +140,10 @@ async fn connect(shared: &Shared, client: SocketAddr) -> Option<TcpStream> {
 }
 
 /// Enables `TCP_NODELAY` and keepalive.
-fn tune(stream: &TcpStream) {
+fn tune(socket: &impl AsFd) {
+    let socket = SockRef::from(socket);
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_EVERY);
-    let tuned = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive));
+    let tuned = socket.set_tcp_nodelay(true).and_then(|()| socket.set_tcp_keepalive(&keepalive));
     if let Err(error) = tuned {
         tracing::debug!(%error, "cannot tune a forwarded connection");
     }

@@ -2,13 +2,14 @@
 
 use proto::endpoint::OPEN_NETWORK;
 use proto::id::{NodeId, ServiceKey};
+use proto::overlay::OverlayNode;
 use proto::task_state::Phase;
 use std::collections::BTreeSet;
 
 use super::Explanation;
-use crate::endpoint::overlay_node;
 use crate::model::Service;
 use crate::networks;
+use crate::overlay::overlay_nodes;
 use crate::state::State;
 
 /// `None` if either service does not exist.
@@ -89,9 +90,13 @@ fn runs(state: &State, caller: &Service, callee: &Service) -> Result<(), Obstacl
     if there.is_empty() {
         return Err((format!("no container of {} is running", callee.key), format!("see `ctl why {}`", callee.key)));
     }
-    let lacks_tunnel = |id: &NodeId| overlay_node(state.node(*id)?).tunnel_address().err();
-    let all_lack: Option<Vec<String>> = there.iter().map(lacks_tunnel).collect();
-    if let Some(why) = here.difference(&there).find_map(|id| lacks_tunnel(id).or_else(|| all_lack.clone()?.pop())) {
+    let overlay = overlay_nodes(state);
+    let reaches_none = |from: &OverlayNode| {
+        let targets = overlay.iter().filter(|node| there.contains(&node.id));
+        targets.map(|to| from.tunnel_to(to).err()).collect::<Option<Vec<String>>>()?.pop()
+    };
+    if let Some(why) = overlay.iter().filter(|n| here.contains(&n.id) && !there.contains(&n.id)).find_map(reaches_none)
+    {
         return Err(("they run on nodes that are not connected".to_owned(), why));
     }
     Ok(())

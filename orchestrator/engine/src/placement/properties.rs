@@ -140,6 +140,7 @@ fn info(index: usize, host: &Host) -> NodeInfo {
         addresses: Vec::new(),
         labels,
         features: BTreeSet::new(),
+        wireguard: None,
     }
 }
 

@@ -20,6 +20,8 @@ pub(crate) const SLOW_STARTS: u32 = 10;
 pub(crate) const KILLS: u32 = 10;
 /// Node conditions include DNS problems.
 pub const NETWORK_CONDITIONS: u32 = 10;
+/// A node's facts include its WireGuard key.
+pub const WIREGUARD: u32 = 10;
 /// Changing a service's reservations replaces its tasks.
 pub(crate) const RESERVATIONS: u32 = 10;
 /// Releases pin their images.

@@ -450,6 +450,7 @@ fn node() -> NodeInfo {
         addresses: vec![Ipv4Addr::new(192, 0, 2, 1).into()],
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
+        wireguard: None,
     }
 }
 

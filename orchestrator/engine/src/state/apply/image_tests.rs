@@ -76,6 +76,7 @@ fn world(version: u32) -> World {
         addresses: Vec::new(),
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
+        wireguard: None,
     };
     world.done(Command::RegisterNode { info });
     world

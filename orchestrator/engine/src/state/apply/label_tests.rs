@@ -59,6 +59,7 @@ fn info(zone: &str) -> NodeInfo {
         addresses: Vec::new(),
         labels: BTreeMap::from([("zone".to_owned(), zone.to_owned())]),
         features: BTreeSet::new(),
+        wireguard: None,
     }
 }
 

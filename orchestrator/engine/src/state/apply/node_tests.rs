@@ -27,6 +27,7 @@ fn register(id: u64) -> Command {
         addresses: Vec::new(),
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
+        wireguard: None,
     };
     Command::RegisterNode { info }
 }
