@@ -3,7 +3,7 @@
 //! All calls block. What is set up here stays when the process ends; only `remove` takes it away.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::RuleAttribute;
@@ -14,11 +14,20 @@ use super::nftables::{self, Table};
 use super::overlay::{Overlay, Tunnel, smallest_mtu};
 use super::plan::{NetworkPlan, link_local};
 use super::routes::{self, NetDevice};
-use super::ruleset::{FORWARDER_MARK, Ruleset, ruleset, table_names};
+use super::ruleset::{FORWARDER_MARK, Ruleset, expire_closed_connections, ruleset, table_names};
 use super::service_elements::ServiceElements;
 use super::vxlan;
 use super::wireguard::{self, Launcher};
 use crate::dns::zone::Zone;
+
+/// Whether the kernel was built with `NF_CONNTRACK_TIMEOUT`.
+static HAS_TIMEOUTS: LazyLock<bool> = LazyLock::new(|| {
+    let mut sample = Table::new("inet wherry_sample".to_owned());
+    expire_closed_connections(&mut sample);
+    let warn =
+        |error: &io::Error| tracing::warn!(%error, "no conntrack timeouts; an update may reset a few connections");
+    nftables::dry_run(&sample.load()).inspect_err(warn).is_ok()
+});
 
 /// What was last put into the kernel.
 #[derive(Debug)]
@@ -105,7 +114,10 @@ impl Kernel {
             self.elements = ServiceElements::default();
         }
         let lost_endpoint = self.elements.update(plan, zone, tunnels);
-        let wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
+        let mut wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
+        if *HAS_TIMEOUTS {
+            expire_closed_connections(&mut wanted[0]);
+        }
         let script: String = match &old {
             Some(old) => wanted.iter().zip(old).map(|(new, old)| new.changes_since(old)).collect(),
             None => wanted.iter().filter(|table| !table.is_loaded()).map(Table::load).collect(),

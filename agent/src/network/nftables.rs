@@ -21,6 +21,8 @@ pub struct Table {
     pub name: String,
     sets: BTreeMap<String, Set>,
     chains: BTreeMap<String, Chain>,
+    /// Conntrack timeouts for TCP over IPv4, by name. They never change, and go with the table.
+    pub(super) timeouts: BTreeMap<&'static str, &'static str>,
 }
 
 /// A set or a map; the values of a set are empty.
@@ -65,6 +67,10 @@ impl Table {
         self.chains.insert(name.to_owned(), Chain { hook, rules });
     }
 
+    pub(super) fn prepend(&mut self, chain: &str, rule: &str) {
+        self.chains.entry(chain.to_owned()).or_default().rules.insert(0, rule.to_owned());
+    }
+
     /// The script that replaces whatever the kernel has under this name.
     pub fn load(&self) -> String {
         format!("{}add table {}\n{}", removal(&self.name), self.name, self.changes_since(&Table::default()))
@@ -74,6 +80,10 @@ impl Table {
     /// rules and elements that refer to them.
     pub fn changes_since(&self, old: &Table) -> String {
         let (table, mut script) = (&self.name, String::new());
+        for (name, policy) in self.timeouts.iter().filter(|(name, _)| !old.timeouts.contains_key(*name)) {
+            script +=
+                &format!("add ct timeout {table} {name} {{ protocol tcp; l3proto ip; policy = {{ {policy} }}; }}\n");
+        }
         for (name, set) in self.sets.iter().filter(|(name, _)| !old.sets.contains_key(*name)) {
             script += &format!("add {} {table} {name} {{ type {}; }}\n", set.keyword(), set.kind);
         }

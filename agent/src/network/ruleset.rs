@@ -117,6 +117,15 @@ fn service_addresses(
     table.chain("source_nat", Some("nat hook postrouting priority 110"), &rules);
 }
 
+/// Makes conntrack forget a closed connection to a service address before its task has drained. Not every kernel can.
+///
+/// When a container ends, Docker lists its conntrack entries and then deletes them by address and port. That would break
+/// a connection to another task, whose client has reused such a port in between.
+pub(super) fn expire_closed_connections(inet: &mut Table) {
+    inet.timeouts.insert("closed", "time_wait: 1, close: 1");
+    inet.prepend("translate", "meta l4proto tcp ct timeout set \"closed\"");
+}
+
 /// Who may send to each of this node's tasks.
 #[derive(Debug, Default)]
 struct Policy<'a> {
