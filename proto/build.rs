@@ -11,6 +11,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/identity.proto",
         "wherry/v1/server.proto",
         "wherry/v1/tasks.proto",
+        "wherry/v1/history.proto",
+        "wherry/v1/services.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);

@@ -10,6 +10,7 @@ pub mod dns;
 pub mod files;
 pub mod fingerprint;
 mod halt;
+pub mod history;
 pub mod hooks;
 pub mod identity;
 pub mod images;

@@ -17,6 +17,7 @@ use crate::dataplane::protocol::DataplaneDir;
 use crate::dataplane::{client, containers, key_rotation, planner, server};
 use crate::files::Files;
 use crate::halt::stop_all;
+use crate::history::{NodeHistory, Sampler};
 use crate::identity;
 use crate::images::{self, garbage_collection::OwnImages};
 use crate::ledger::Ledger;
@@ -97,7 +98,10 @@ async fn run_with(
     let dataplane_dir = || DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane);
     let (connections, mut gate) = (Connections::default(), NetworkGate::default());
     rooms.spawn(until(stop.clone(), planner::run(sets(), endpoints_seen.clone(), views(), interfaces_seen, plans)));
+    let history = if runtime.access().is_some() { NodeHistory::of(&config.data_dir) } else { NodeHistory::default() };
+    let sampler = Sampler { history: history.clone(), sets: sets(), views: views() };
     if mode == DataplaneMode::Process {
+        rooms.spawn(until(stop.clone(), sampler.clone().run()));
         gate = NetworkGate(Some(status_seen.clone()));
         let keys = Keys::in_dir(dataplane_dir()?.path());
         rooms.spawn(until(stop.clone(), key_rotation::start(keys, node, endpoints_seen, advertised)));
@@ -116,7 +120,7 @@ async fn run_with(
     rooms.spawn(images::garbage_collection::keep(own, Arc::clone(&runtime), link.clone(), node, stop.clone()));
     let logs = LogStreams::new(Arc::clone(&runtime), link.clone());
     let (streams, requests) = tokio::sync::mpsc::unbounded_channel();
-    let served = Streams { runtime: Arc::clone(&runtime), link: link.clone(), sets: sets(), views: views() };
+    let served = Streams { sampler, runtime: Arc::clone(&runtime), link: link.clone(), sets: sets(), views: views() };
     rooms.spawn(served.run(requests, stop.clone()));
     let session = Session {
         link,
@@ -147,6 +151,7 @@ async fn run_with(
     let (accepted, for_worker) = (accepted_seen, halt.clone());
     let parts = Parts {
         runtime,
+        history,
         files,
         ledger,
         reporter,

@@ -10,6 +10,10 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
+use tonic::Code;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use crate::engine::health::{CheckSchedule, Sample};
 use crate::runtime::{ContainerRuntime, RuntimeError};
@@ -72,6 +76,7 @@ pub async fn ask(
         // The runtime enforces this timeout, counted from when the command actually starts.
         Probe::Exec { argv } => return exec(runtime, target, argv, limit_ms, is_early).await,
         Probe::Http { port, path } => timeout(limit, async { http(address(target, *port)?, path).await }).await,
+        Probe::Grpc { port, service } => timeout(limit, async { grpc(address(target, *port)?, service).await }).await,
         Probe::Tcp { port } => timeout(limit, async { tcp(address(target, *port)?).await }).await,
     };
     Ok(answer.unwrap_or_else(|_| Err(format!("no answer within {limit_ms} ms"))))
@@ -79,6 +84,21 @@ pub async fn ask(
 
 fn address(target: &Target, port: u16) -> Result<SocketAddr, String> {
     target.address.map(|ip| SocketAddr::new(ip, port)).ok_or_else(|| "the task has no address".into())
+}
+
+async fn grpc(address: SocketAddr, service: &str) -> Result<(), String> {
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}")).map_err(|e| e.to_string())?;
+    let mut client = HealthClient::new(endpoint.connect_lazy()).max_decoding_message_size(HTTP_READ_MAX);
+    let answer = client.check(HealthCheckRequest { service: service.to_owned() }).await;
+    match answer.map(|answer| answer.into_inner().status()) {
+        Ok(ServingStatus::Serving) => Ok(()),
+        Ok(other) => Err(format!("its gRPC health status is {}", other.as_str_name())),
+        Err(status) => Err(match status.code() {
+            Code::NotFound => format!("its gRPC health service does not know `{service}`"),
+            Code::Unimplemented => "it does not serve grpc.health.v1.Health".to_owned(),
+            _ => format!("gRPC on port {}: {}", address.port(), proto::peer::explain_status(&status)),
+        }),
+    }
 }
 
 async fn exec(

@@ -94,6 +94,17 @@ pub enum Command {
     Cp(CpArgs),
     /// Reach a container's ports from this machine
     PortForward(PortForwardArgs),
+    /// Run a command once, in a new container with a service's settings
+    Run(RunArgs),
+    /// Show the CPU, memory, network and disk usage of tasks or nodes
+    #[command(alias = "stats")]
+    Top(TopArgs),
+    /// Replace the containers of services, as an update does
+    Restart(LifecycleArgs),
+    /// Stop services; their volumes, releases and addresses stay
+    Stop(LifecycleArgs),
+    /// Start stopped services
+    Start(LifecycleArgs),
     /// Set how many containers a service has
     Scale(ScaleArgs),
     /// Follow, pause, resume or undo the update of a service
@@ -124,15 +135,9 @@ pub enum Command {
     #[command(hide = true)]
     Down(IgnoredArgs),
     #[command(hide = true)]
-    Run(IgnoredArgs),
-    #[command(hide = true)]
-    Stop(IgnoredArgs),
-    #[command(hide = true)]
     Rm(IgnoredArgs),
     #[command(hide = true)]
     Inspect(IgnoredArgs),
-    #[command(hide = true, alias = "start")]
-    Restart(IgnoredArgs),
     #[command(hide = true, alias = "list")]
     Ls(IgnoredArgs),
     #[command(hide = true)]

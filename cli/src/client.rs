@@ -26,6 +26,7 @@ use crate::context::Contexts;
 mod error;
 mod images;
 pub mod logs;
+mod services;
 pub mod streams;
 mod transport;
 

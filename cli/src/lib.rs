@@ -32,6 +32,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Parser;
+use proto::v1::LifecycleAction;
 
 use args::{
     Args, ClusterCommand, Command, ContextCommand, DnsCommand, NodeCommand, OperatorCommand, ServerCommand,
@@ -96,16 +97,21 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Check(args) => command::check::run(session, args),
         Command::Config(args) => command::config::run(session, args),
         Command::Plan(args) => Box::pin(command::plan::run(session, args)).await,
-        Command::Get(args) => command::get::run(session, args).await,
-        Command::Ps(args) => command::get::ps(session, args).await,
-        Command::Describe(args) => command::describe::run(session, args).await,
+        Command::Get(args) => Box::pin(command::get::run(session, args)).await,
+        Command::Ps(args) => Box::pin(command::get::ps(session, args)).await,
+        Command::Describe(args) => Box::pin(command::describe::run(session, args)).await,
         Command::Why(args) => command::why::run(session, args).await,
         Command::Events(args) => command::events::run(session, args).await,
-        Command::Logs(args) => command::logs::run(session, args).await,
+        Command::Logs(args) => Box::pin(command::logs::run(session, args)).await,
         Command::Exec(args) => Box::pin(command::exec::run(session, args)).await,
         Command::Attach(args) => Box::pin(command::exec::attach(session, args)).await,
         Command::Cp(args) => Box::pin(command::cp::run(session, args)).await,
         Command::PortForward(args) => Box::pin(command::port_forward::run(session, args)).await,
+        Command::Run(args) => Box::pin(command::run::run(session, args)).await,
+        Command::Top(args) => Box::pin(command::top::run(session, args)).await,
+        Command::Restart(args) => Box::pin(command::lifecycle::run(session, args, LifecycleAction::Restart)).await,
+        Command::Stop(args) => Box::pin(command::lifecycle::run(session, args, LifecycleAction::Stop)).await,
+        Command::Start(args) => Box::pin(command::lifecycle::run(session, args, LifecycleAction::Start)).await,
         Command::Scale(args) => Box::pin(command::scale::run(session, args)).await,
         Command::Rollout(args) => Box::pin(command::rollout::run(session, args)).await,
         Command::Delete(args) => Box::pin(command::delete::run(session, args)).await,
@@ -145,14 +151,11 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Version(args) => command::version::run(session, args).await,
         Command::Up(_) => Err(elsewhere("up", &["ctl apply", "ctl dev"])),
         Command::Down(_) => Err(elsewhere("down", &["ctl delete -f compose.yaml", "ctl dev down"])),
-        Command::Run(_) => Err(elsewhere("run", &["ctl apply"])),
-        Command::Stop(_) => Err(elsewhere("stop", &["ctl scale SERVICE=0", "ctl delete service SERVICE"])),
         Command::Rm(_) => Err(elsewhere("rm", &["ctl delete service SERVICE", "ctl delete project PROJECT"])),
-        Command::Restart(_) => Err(elsewhere("restart", &["docker restart PROJECT-SERVICE-SLOT", "ctl apply"])),
         Command::Ls(_) => Err(elsewhere("ls", &["ctl get projects", "ctl ps"])),
         Command::Status(_) => Err(elsewhere("status", &["ctl ps", "ctl why SERVICE"])),
         Command::Build(_) => Err(elsewhere("build", &["ctl dev", "ctl apply"])),
-        Command::Inspect(_) => Err(elsewhere("inspect", &["ctl describe service NAME", "ctl why NAME"])),
+        Command::Inspect(_) => Err(elsewhere("inspect", &["ctl describe NAME", "ctl why NAME"])),
     }
 }
 

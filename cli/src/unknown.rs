@@ -1,6 +1,6 @@
 //! Handles an unknown subcommand: suggests the equivalent of a Docker command, or else a similar ctl command.
 //!
-//! Pure. Hidden commands such as `up` and `stop` are handled in `lib.rs`.
+//! Pure. Hidden commands such as `up` and `rm` are handled in `lib.rs`.
 
 use std::ffi::OsString;
 
@@ -10,19 +10,23 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::args::Args;
 use crate::exit::Failure;
 
-/// Subcommands of `docker` and `docker compose`, each with what to run instead.
-const OF_DOCKER: [(&str, &[&str]); 14] = [
+/// Subcommands of `docker`, `docker compose`, `kubectl` and `nomad`, each with what to run instead.
+const OF_DOCKER: [(&str, &[&str]); 18] = [
     ("create", &["ctl apply"]),
     ("images", &["ctl ps -o wide"]),
-    ("kill", &["docker kill PROJECT-SERVICE-SLOT"]),
+    ("kill", &["ctl stop SERVICE", "ctl exec SERVICE kill -HUP 1"]),
     ("network", &["ctl config --networks"]),
     ("port", &["ctl get services"]),
     ("pull", &["ctl apply"]),
     ("push", &["docker push IMAGE"]),
     ("service", &["ctl get services"]),
     ("stack", &["ctl apply", "ctl get projects"]),
-    ("stats", &["docker stats"]),
-    ("top", &["docker top PROJECT-SERVICE-SLOT"]),
+    ("pause", &["ctl stop SERVICE"]),
+    ("unpause", &["ctl start SERVICE"]),
+    ("diff", &["ctl plan"]),
+    ("validate", &["ctl check"]),
+    ("job", &["ctl apply", "ctl get services"]),
+    ("alloc", &["ctl ps", "ctl exec SERVICE", "ctl logs SERVICE"]),
     ("update", &["ctl apply"]),
     ("volume", &["ctl get volumes"]),
     ("wait", &["ctl rollout status SERVICE"]),
@@ -66,11 +70,10 @@ mod tests {
 
     #[test]
     fn what_is_named_exists() {
-        assert_eq!(said("ctl stats web"), "use `docker stats`");
-        assert_eq!(said("ctl top"), "use `docker top PROJECT-SERVICE-SLOT`");
+        assert_eq!(said("ctl pause web"), "use `ctl stop SERVICE`");
         assert!(said("ctl aply").contains("'apply'"));
-        assert!(!said("ctl token stats").contains("docker"));
-        for (word, typed) in [("stop", "ctl stp"), ("status", "ctl statuss")] {
+        assert!(!said("ctl token push").contains("docker"));
+        for (word, typed) in [("build", "ctl buil"), ("status", "ctl statuss")] {
             assert!(!said(typed).contains(&format!("'{word}'")), "{}", said(typed));
         }
         for (word, ours) in OF_DOCKER {

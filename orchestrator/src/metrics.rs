@@ -1,6 +1,6 @@
 //! Writes server metrics to a file for the textfile collector of Prometheus' node exporter (`--metrics-file`).
 //!
-//! A file avoids an unauthenticated listener. It is replaced atomically every ten seconds. Started by `server`.
+//! `api/metrics` serves the same text. The file is replaced atomically every ten seconds. Started by `server`.
 
 use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -48,7 +48,7 @@ async fn write(file: &Path, text: String) -> std::io::Result<()> {
 struct Metric(&'static str, &'static str, &'static str, f64);
 
 /// Renders the metrics in Prometheus' text format.
-fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
+pub(crate) fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
     let number = |n: u64| n as f64;
     let seconds = |us: u64| us as f64 / 1e6;
     let metrics = [

@@ -63,6 +63,14 @@ pub fn server_name(cluster: ClusterId) -> String {
     format!("server.{cluster}.wherry")
 }
 
+/// A DER certificate as other programs read it from a file.
+pub fn pem(certificate: &[u8]) -> String {
+    use base64::Engine;
+    let lines: String =
+        certificate.chunks(48).map(|line| base64::prelude::BASE64_STANDARD.encode(line) + "\n").collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+}
+
 // === impl OperatorName ===
 
 impl OperatorName {

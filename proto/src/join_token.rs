@@ -22,6 +22,8 @@ pub enum TokenKind {
     Operator,
     /// A member of the control plane.
     Server,
+    /// Enrols nobody: a program shows it with each request.
+    Program,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -57,7 +59,7 @@ pub enum TokenError {
 
 /// Prefixes a token kind with "a" or "an".
 fn one(kind: &str) -> String {
-    if kind == "server" { format!("a {kind}") } else { format!("an {kind}") }
+    if matches!(kind, "server" | "program") { format!("a {kind}") } else { format!("an {kind}") }
 }
 
 // === impl TokenKind ===
@@ -69,6 +71,7 @@ impl TokenKind {
             TokenKind::Agent => "agent",
             TokenKind::Operator => "operator",
             TokenKind::Server => "server",
+            TokenKind::Program => "program",
         }
     }
 }
@@ -116,7 +119,7 @@ impl FromStr for JoinToken {
             let rest = text.strip_prefix(PREFIX)?.strip_prefix(kind.as_str())?.strip_prefix('-')?;
             Some((kind, rest))
         };
-        let mut kinds = [TokenKind::Agent, TokenKind::Operator, TokenKind::Server].into_iter();
+        let mut kinds = [TokenKind::Agent, TokenKind::Operator, TokenKind::Server, TokenKind::Program].into_iter();
         let (kind, rest) = kinds.find_map(of_kind).ok_or(TokenError::Other)?;
         let wanted = (BODY_BYTES * 4).div_ceil(3);
         let count = rest.chars().count();

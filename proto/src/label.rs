@@ -22,6 +22,8 @@ pub const GENERATION: &str = "wherry.generation";
 pub const CONTAINER: &str = "wherry.container";
 /// Hash of the container's spec.
 pub const SPEC_HASH: &str = "wherry.spec-hash";
+/// In the spec of a one-off task, and not passed to Docker: the container starts when somebody has attached.
+pub const AWAITS_ATTACH: &str = "wherry.awaits-attach";
 /// On an anonymous volume: its mount path in the container.
 pub const PATH: &str = "wherry.path";
 

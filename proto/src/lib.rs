@@ -25,6 +25,7 @@ pub mod node;
 pub mod open_files;
 pub mod overlay;
 pub mod peer;
+mod previous_logs;
 pub mod ranges;
 mod redacted;
 pub mod revision;

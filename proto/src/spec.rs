@@ -341,6 +341,8 @@ pub enum Probe {
         /// Path, `/` first.
         path: String,
     },
+    /// `grpc.health.v1.Health/Check` answers SERVING. An empty `service` means the whole server.
+    Grpc { port: u16, service: String },
     /// A connection is accepted.
     Tcp {
         /// Port inside.

@@ -34,8 +34,8 @@ states! {
     /// Of a service or a project. Ordered from worst to best.
     ServiceState {
         Failed = "failed", Degraded = "degraded", Paused = "paused", RollingBack = "rolling-back",
-        Deleting = "deleting", Updating = "updating", Waiting = "waiting", Starting = "starting", Running = "running",
-        Complete = "complete"
+        Deleting = "deleting", Updating = "updating", Waiting = "waiting", Starting = "starting",
+        Stopping = "stopping", Running = "running", Stopped = "stopped", Complete = "complete"
     }
     /// A task's phase, health and node, summed up.
     TaskState {

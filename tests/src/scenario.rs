@@ -7,7 +7,7 @@ mod show;
 mod spec;
 
 use orchestrator::engine::command::{Command, Stamped};
-use orchestrator::engine::model::Ranges;
+use orchestrator::engine::model::{LifecycleAction, Ranges, RunOptions};
 use orchestrator::engine::{Leases, Outcome, STATE_VERSION, State, Steer, apply, reconcile};
 use proto::assignment::Desired;
 use proto::id::{ClusterId, NodeId, ProjectName, ServiceKey, Slot, TaskId};
@@ -109,6 +109,19 @@ impl World {
             ["delete-service", name] => self.tell_of(Command::DeleteService { service: key(name)?.0 }),
             ["scale", name, replicas] => {
                 self.tell_of(Command::ScaleService { service: key(name)?.0, replicas: parse(replicas)? })
+            }
+            [verb @ ("stop" | "start" | "restart"), project, names @ ..] => {
+                let action = match *verb {
+                    "stop" => LifecycleAction::Stop,
+                    "start" => LifecycleAction::Start,
+                    _ => LifecycleAction::Restart,
+                };
+                let services = names.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
+                self.tell_of(Command::ChangeLifecycle { project: parse(project)?, services, action })
+            }
+            ["run", service, name] => {
+                let options = Box::new(RunOptions { keep_ms: 60_000, ..RunOptions::default() });
+                self.tell_of(Command::Run { service: key(service)?.0, name: parse(name)?, options })
             }
             ["pause", name] => self.steer(name, Steer::Pause),
             ["resume", name] => self.steer(name, Steer::Resume),

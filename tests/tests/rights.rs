@@ -76,6 +76,16 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
             let open = v1::StreamOpen { service, ..Default::default() };
             v1::StreamInput::from(proto::streams::Input::Open(open)).encode_to_vec()
         }
+        "ChangeLifecycle" => {
+            v1::ChangeLifecycleRequest { project: project.into(), ..Default::default() }.encode_to_vec()
+        }
+        "Run" => v1::RunRequest { service, ..Default::default() }.encode_to_vec(),
+        "GetContainer" => v1::GetContainerRequest { service }.encode_to_vec(),
+        "GetUsage" => v1::GetUsageRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
+        "GetPreviousLogs" => {
+            let targets = vec![v1::LogTarget { project: project.into(), ..Default::default() }];
+            v1::GetPreviousLogsRequest { targets, ..Default::default() }.encode_to_vec()
+        }
         "Logs" => v1::LogsRequest { service, ..Default::default() }.encode_to_vec(),
         "GetSnapshot" | "WatchSnapshot" => {
             v1::GetSnapshotRequest { project: project.into(), ..Default::default() }.encode_to_vec()

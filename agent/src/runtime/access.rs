@@ -49,6 +49,8 @@ pub trait ContainerAccess: Send + Sync {
     async fn spawn(&self, container: &str, command: &ExecAction) -> Result<AttachedProcess, RuntimeError>;
     /// `terminal`: whether the container was created with one.
     async fn attach(&self, container: &str, terminal: bool, stdin: bool) -> Result<AttachedProcess, RuntimeError>;
+    /// Returns once an `attach` to the container is open.
+    async fn until_attached(&self, container: &str);
     async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError>;
     async fn read_archive(&self, container: &str, path: &str) -> Result<ByteStream, RuntimeError>;
     /// Never replaces a directory by a file, or a file by a directory.

@@ -102,6 +102,8 @@ struct Shared {
     logs_without_end: Mutex<Option<bool>>,
     /// Caches whether containers exited on their own, because Docker's event history is short.
     ends: Mutex<ends::Ends>,
+    /// Containers that an operator is attached to.
+    attached: tokio::sync::watch::Sender<BTreeSet<String>>,
 }
 
 impl DockerRuntime {
@@ -132,6 +134,7 @@ impl DockerRuntime {
                 sees_bridge: Mutex::new(None),
                 logs_without_end: Mutex::new(None),
                 ends: Mutex::default(),
+                attached: Default::default(),
             }),
         }
     }

@@ -94,6 +94,7 @@ pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCr
         domainname: spec.naming.domain.clone(),
         tty: spec.tty.then_some(true),
         open_stdin: spec.stdin_open.then_some(true),
+        stdin_once: spec.labels.contains_key(label::AWAITS_ATTACH).then_some(true),
         user: spec.user.clone(),
         working_dir: spec.working_dir.clone(),
         stop_signal: spec.stop_signal.clone(),

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
+use crate::history::Sampler;
 use crate::runtime::access::ContainerAccess;
 use crate::runtime::{ContainerRuntime, RuntimeError};
 use crate::session::Link;
@@ -35,6 +36,7 @@ pub enum StreamRequest {
 pub struct Streams {
     pub runtime: Arc<dyn ContainerRuntime>,
     pub link: Link,
+    pub sampler: Sampler,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
     pub views: watch::Receiver<View>,
 }
@@ -125,6 +127,10 @@ impl Streams {
             Some(Action::CopyOut(copy)) => outputs.while_open(copy::read(&target()?, &copy, outputs)).await?,
             Some(Action::PortForward(to)) => {
                 outputs.while_open(port_forward::relay(&target()?, to.port, inputs, outputs)).await?;
+            }
+            Some(Action::Usage(request)) => outputs.send(Output::Usage(self.sampler.usage(&request).await)).await?,
+            Some(Action::PreviousLogs(request)) => {
+                outputs.send(Output::PreviousLogs(self.sampler.history.previous_logs(request).await)).await?;
             }
             None => return Err(problem("the node's agent is too old for this; upgrade it")),
         }

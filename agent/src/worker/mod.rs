@@ -41,6 +41,7 @@ use crate::engine::ContainerState;
 use crate::engine::health::Sample;
 use crate::engine::{Container, Memory, Observed, Outcome, next_deadline, own_endpoints, strangers};
 use crate::files::Files;
+use crate::history::NodeHistory;
 use crate::images::garbage_collection::OwnImages;
 use crate::ledger::Ledger;
 use crate::network::connections::Connections;
@@ -91,6 +92,7 @@ pub struct Parts {
     pub connections: Connections,
     pub deregistrations: channel::Receiver<Option<Deregistrations>>,
     pub gate: NetworkGate,
+    pub history: NodeHistory,
     /// Ticked on each loop iteration.
     pub pulse: Watchdog,
     /// Ends the loop like `stop`, but the caller then stops the containers, and the next run restarts them.
@@ -194,6 +196,7 @@ impl Worker {
             Arc::clone(&parts.files),
             OwnImages::of(parts.ledger.dir()),
             parts.gate.clone(),
+            parts.history.clone(),
         );
         let probes = probes::Probes::new(Arc::clone(&parts.runtime), events.clone());
         Worker {

@@ -3,7 +3,7 @@
 //! Makes no decisions. Each step runs in its own Tokio task, so a stuck container blocks no other.
 
 use proto::assignment::{Assignment, NodeNetwork};
-use proto::label::volume_name;
+use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -16,6 +16,7 @@ use crate::engine::health::ImageCheck;
 use crate::engine::observed::VolumesByPath;
 use crate::engine::{Container, Outcome, Step, Trouble};
 use crate::files::{Files, TaskFiles};
+use crate::history::NodeHistory;
 use crate::hooks;
 use crate::images::garbage_collection::OwnImages;
 use crate::runtime::{ContainerRuntime, CreateRequest, Created, Identity, ImageInfo, RuntimeError};
@@ -40,6 +41,7 @@ pub struct StepRunner {
     creates: Arc<StartLimit>,
     pulls: Arc<Semaphore>,
     gate: NetworkGate,
+    history: NodeHistory,
 }
 
 /// The task and node that a step acts on.
@@ -69,9 +71,15 @@ impl From<RuntimeError> for StepError {
 }
 
 impl StepRunner {
-    pub fn new(runtime: Arc<dyn ContainerRuntime>, files: Arc<Files>, own: OwnImages, gate: NetworkGate) -> StepRunner {
+    pub fn new(
+        runtime: Arc<dyn ContainerRuntime>,
+        files: Arc<Files>,
+        own: OwnImages,
+        gate: NetworkGate,
+        history: NodeHistory,
+    ) -> StepRunner {
         let creates = Arc::new(StartLimit::new(has_idle_processor));
-        StepRunner { runtime, files, own, gate, creates, pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)) }
+        StepRunner { runtime, files, own, gate, history, creates, pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)) }
     }
 
     pub async fn perform(&self, step: &Step, context: &StepContext) -> (Outcome, ContainerLook) {
@@ -88,7 +96,10 @@ impl StepRunner {
                 let left_ms = hooks::pre_stop(&*self.runtime, container, before, *grace_ms).await;
                 self.stop(container, left_ms).await
             }
-            Step::Remove { container } => self.remove(container).await,
+            Step::Remove { container } => {
+                self.history.save_log(&*self.runtime, container, &context.assignment).await;
+                self.remove(container).await
+            }
             Step::ReadImage => self.read_image(context).await,
             Step::Rename { container, name } => self.rename(container, name).await,
         };
@@ -255,6 +266,11 @@ impl StepRunner {
     async fn start(&self, container: &str, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
         paths(context).await?;
         self.files(context).await?;
+        if let Some(access) =
+            self.runtime.access().filter(|_| context.assignment.container.labels.contains_key(AWAITS_ATTACH))
+        {
+            context.cancel.run_until_cancelled(access.until_attached(container)).await.ok_or(StepError::Cancelled)?;
+        }
         let rules = context.cancel.run_until_cancelled(self.gate.before_start(&context.assignment)).await;
         rules.ok_or(StepError::Cancelled)?.map_err(|why| StepError::Trouble(Trouble::Fetch(why)))?;
         let _permit = tokio::select! {

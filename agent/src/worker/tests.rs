@@ -233,6 +233,7 @@ impl Node {
         let (reporter, connections) = (Reporter::default(), Connections::default());
         let deregistrations = channel::Sender::default();
         let parts = Parts {
+            history: Default::default(),
             runtime: Arc::clone(&bench) as Arc<dyn ContainerRuntime>,
             files: Arc::new(Files::without_tmpfs(dir.path(), None, Arc::new(NoBlobs))),
             ledger,

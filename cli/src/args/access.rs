@@ -35,6 +35,8 @@ pub enum Joining {
     Operator,
     /// A member of the control plane.
     Server,
+    /// A program that reads the metrics.
+    Program,
 }
 
 /// What an operator may do.
@@ -50,15 +52,18 @@ pub enum OperatorRole {
 
 #[derive(Debug, ClapArgs)]
 pub struct TokenCreateArgs {
-    /// Who joins by it: agent, operator or server
+    /// Who joins by it: agent, operator or server; or program, to read the metrics
     #[arg(value_enum, hide_possible_values = true)]
     pub kind: Joining,
     /// How many may join by it
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub uses: u32,
-    /// How long it can be used
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
-    pub expires: Duration,
+    /// How long it can be used [default: 1h; a program's: 365d]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub expires: Option<Duration>,
+    /// Write the cluster's CA certificate there, for a program to verify servers with
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<std::path::PathBuf>,
     /// An operator's role: admin, deployer or viewer [default: viewer]
     #[arg(long, value_enum, hide_possible_values = true)]
     pub role: Option<OperatorRole>,

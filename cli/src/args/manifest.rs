@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, ValueEnum};
 
-use super::options::{ManifestArgs, Output, Waiting};
+use super::options::{DataFormat, DataOutput, Format, ManifestArgs, Output, Waiting};
 
 #[derive(Debug, ClapArgs)]
 #[command(after_help = APPLY_HELP)]
@@ -22,12 +22,19 @@ pub struct ApplyArgs {
     pub expect_release: Option<u64>,
     #[command(flatten)]
     pub waiting: Waiting,
+    #[command(flatten)]
+    pub output: DataOutput,
 }
 
 impl ApplyArgs {
     /// The `ctl plan` arguments that `--dry-run` stands for.
     pub fn plan(&self) -> PlanArgs {
-        PlanArgs { manifest: self.manifest.clone(), prune: self.prune, exit_code: false, output: Output::default() }
+        let format = match self.output.format {
+            Some(DataFormat::Json) => Format::Json,
+            Some(DataFormat::Yaml) => Format::Yaml,
+            None => Format::Table,
+        };
+        PlanArgs { manifest: self.manifest.clone(), prune: self.prune, exit_code: false, output: Output { format } }
     }
 }
 

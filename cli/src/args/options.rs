@@ -77,6 +77,36 @@ pub struct Output {
     pub format: Format,
 }
 
+impl Output {
+    /// `-q` means `-o name`.
+    pub fn or_names(self, quiet: bool) -> Output {
+        if quiet { Output { format: Format::Name } } else { self }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum DataFormat {
+    Json,
+    Yaml,
+}
+
+/// The `-o` option of commands whose usual output is no table.
+#[derive(Debug, Clone, Copy, ClapArgs)]
+pub struct DataOutput {
+    /// Print json or yaml
+    #[arg(long = "output", short = 'o', value_name = "FORM", value_enum, hide_possible_values = true)]
+    pub format: Option<DataFormat>,
+}
+
+impl DataFormat {
+    pub fn render(self, value: &impl serde::Serialize) -> String {
+        match self {
+            DataFormat::Json => crate::output::json::to_json(value),
+            DataFormat::Yaml => crate::output::json::to_yaml(value),
+        }
+    }
+}
+
 #[derive(Debug, ClapArgs)]
 pub struct ListArgs {
     #[command(flatten)]

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 
-use super::options::{InProject, Output};
+use super::options::{DataOutput, InProject, Output};
 use crate::exit::Failure;
 use crate::name::kind::NameKind;
-use crate::time::parse_duration;
+use crate::time::{parse_duration, parse_moment};
 
 /// What can be listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -52,6 +52,9 @@ pub struct GetArgs {
     pub scope: InProject,
     #[command(flatten)]
     pub output: Output,
+    /// Names only
+    #[arg(long, short, conflicts_with = "format")]
+    pub quiet: bool,
     /// Show it again whenever it changes
     #[arg(long, short)]
     pub watch: bool,
@@ -96,6 +99,9 @@ pub struct PsArgs {
     pub all: bool,
     #[command(flatten)]
     pub output: Output,
+    /// Names only
+    #[arg(long, short, conflicts_with = "format")]
+    pub quiet: bool,
     /// Show it again whenever it changes
     #[arg(long, short)]
     pub watch: bool,
@@ -107,14 +113,16 @@ pub struct PsArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DESCRIBE_HELP)]
 pub struct DescribeArgs {
-    /// What it is: project, service, task, node, server or volume
-    #[arg(value_enum, hide_possible_values = true, value_name = "KIND")]
-    pub kind: Kind,
-    /// Its name, such as shop/web or shop/web.1
+    /// A name such as shop/web or web.1; or its kind: project, service, task, node, server or volume
+    #[arg(value_name = "NAME|KIND", add = NameKind::Anything)]
+    pub first: String,
+    /// The name, after a kind
     #[arg(add = NameKind::OfKind)]
-    pub name: String,
+    pub name: Option<String>,
     #[command(flatten)]
     pub scope: InProject,
+    #[command(flatten)]
+    pub output: DataOutput,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -125,6 +133,8 @@ pub struct WhyArgs {
     pub words: Vec<String>,
     #[command(flatten)]
     pub scope: InProject,
+    #[command(flatten)]
+    pub output: DataOutput,
 }
 
 impl WhyArgs {
@@ -189,9 +199,21 @@ pub struct LogsArgs {
     /// Only the last so many lines of each container
     #[arg(long, short = 'n', value_name = "N")]
     pub tail: Option<u64>,
-    /// Only what was written in this last span of time, such as 5m
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub since: Option<Duration>,
+    /// Only what was written since then: 5m ago, or 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    pub since: Option<u64>,
+    /// Only what was written until then
+    #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "follow")]
+    pub until: Option<u64>,
+    /// Only lines that match this regular expression
+    #[arg(long, value_name = "PATTERN")]
+    pub grep: Option<String>,
+    /// Of each slot's last removed container; with --since or --until, of all in that time
+    #[arg(long, conflicts_with = "follow")]
+    pub previous: bool,
+    /// `json`: an object for each line
+    #[arg(long, short, value_name = "FORM", value_parser = ["json"], hide_possible_values = true)]
+    pub output: Option<String>,
     /// Put the time in front of each line
     #[arg(long, short)]
     pub timestamps: bool,
@@ -275,7 +297,7 @@ EXAMPLES
 
 const DESCRIBE_HELP: &str = "\
 EXAMPLES
-  ctl describe service web
+  ctl describe web
   ctl describe task shop/web.1
   ctl describe node alpha";
 

@@ -1,4 +1,4 @@
-//! Commands that change what runs: `scale`, `rollout` and `delete`.
+//! Commands that change what runs: `scale`, `stop`, `start`, `restart`, `rollout` and `delete`.
 
 use std::path::PathBuf;
 
@@ -34,6 +34,8 @@ pub enum RolloutCommand {
     History(RolloutShowArgs),
     /// Give a service the spec of an earlier release again, as a new release; wait until it runs
     Undo(RolloutUndoArgs),
+    /// The same as `ctl restart`
+    Restart(LifecycleArgs),
     /// Stop updating further replicas
     Pause(RolloutSteerArgs),
     /// Continue, ignoring the failures so far
@@ -74,6 +76,18 @@ pub struct RolloutSteerArgs {
     pub service: String,
     #[command(flatten)]
     pub scope: InProject,
+}
+
+/// Arguments of `ctl stop`, `start` and `restart`.
+#[derive(Debug, ClapArgs)]
+pub struct LifecycleArgs {
+    /// [PROJECT/]SERVICE or PROJECT [default: the project of this directory]
+    #[arg(add = NameKind::Services)]
+    pub names: Vec<String>,
+    #[command(flatten)]
+    pub scope: InProject,
+    #[command(flatten)]
+    pub waiting: Waiting,
 }
 
 /// What can be deleted.

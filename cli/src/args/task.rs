@@ -1,11 +1,13 @@
-//! Commands that reach into a container.
+//! Commands that reach into a container, run one, or measure them.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use clap::Args as ClapArgs;
 
-use super::options::InProject;
+use super::options::{InProject, Output};
 use crate::name::kind::NameKind;
+use crate::time::parse_duration;
 
 /// How a command is run in a container.
 #[derive(Debug, ClapArgs)]
@@ -94,6 +96,54 @@ pub struct PortForwardArgs {
     pub scope: InProject,
 }
 
+#[derive(Debug, ClapArgs)]
+#[command(after_help = RUN_HELP)]
+pub struct RunArgs {
+    /// [PROJECT/]SERVICE
+    #[arg(add = NameKind::Services)]
+    pub service: String,
+    /// In the place of the service's command
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub command: Vec<String>,
+    /// Remove the container when it exits, not an hour later
+    #[arg(long)]
+    pub rm: bool,
+    /// Print its name once it has started, and let it run
+    #[arg(long, short)]
+    pub detach: bool,
+    /// Its name [default: SERVICE-run-RANDOM]
+    #[arg(long)]
+    pub name: Option<String>,
+    /// In the place of the service's entrypoint
+    #[arg(long, value_name = "PROGRAM")]
+    pub entrypoint: Option<String>,
+    /// Accepted for Compose's users: dependencies are never started.
+    #[arg(long, hide = true)]
+    pub no_deps: bool,
+    #[command(flatten)]
+    pub process: ProcessArgs,
+    #[command(flatten)]
+    pub scope: InProject,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = TOP_USAGE_HELP)]
+pub struct TopArgs {
+    /// `nodes`, `tasks`, or a service or slot [default: tasks]
+    #[arg(add = NameKind::Slots)]
+    pub what: Option<String>,
+    /// Averages and peak memory of this last span of time, up to 1d
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub since: Option<Duration>,
+    /// Print once, also on a terminal
+    #[arg(long)]
+    pub no_stream: bool,
+    #[command(flatten)]
+    pub scope: InProject,
+    #[command(flatten)]
+    pub output: Output,
+}
+
 fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
     let local = if local.is_empty() { Some(0) } else { local.parse().ok() };
@@ -128,3 +178,20 @@ EXAMPLES
   ctl port-forward web.2 8080:80 :9090
 
 Each new connection goes to the container that runs then. Ctrl-C ends it.";
+
+const RUN_HELP: &str = "\
+EXAMPLES
+  ctl run --rm web ./manage.py migrate
+  ctl run --rm --entrypoint sh web
+  ctl run -d worker ./reindex
+
+It has the service's image, environment, secrets, named volumes, networks and
+placement, but gets none of its clients. The exit code is the command's.";
+
+const TOP_USAGE_HELP: &str = "\
+EXAMPLES
+  ctl top
+  ctl top nodes
+  ctl top web --since 6h       also tasks that are gone
+
+CPU is in percent of one core; of a node, in percent of all its cores.";

@@ -40,6 +40,7 @@ impl Client {
                 Action::Attach(_) => tasks.attach(inputs).await,
                 Action::CopyIn(_) => tasks.copy_in(inputs).await,
                 Action::CopyOut(_) => tasks.copy_out(inputs).await,
+                Action::Usage(_) | Action::PreviousLogs(_) => Err(Status::invalid_argument("only servers ask that")),
                 Action::PortForward(_) => tasks.port_forward(inputs).await,
             }
         });

@@ -12,13 +12,13 @@ use proto::v1;
 use super::readiness::WaitGoal;
 use super::submit;
 use super::wait::{self, WaitOutcome};
-use crate::args::{ApplyArgs, Waiting};
+use crate::args::{ApplyArgs, DataFormat, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest::Loaded;
 use crate::manifest_loader;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
-use crate::output::views;
+use crate::output::{json, views};
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
@@ -31,7 +31,7 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
         waiting: args.waiting,
         prune: args.prune,
         expected_release: args.expect_release,
-        after: After::Return,
+        after: args.output.format.map_or(After::Return, After::Report),
         cluster_since_unix_ms: None,
     };
     send(session, &client, loaded, asked).await
@@ -56,6 +56,8 @@ pub enum After {
     Return,
     /// ctl follows the services' logs.
     Follow,
+    /// ctl prints one document, and nothing else on stdout.
+    Report(DataFormat),
 }
 
 /// Submits a manifest, waits, and shows what runs.
@@ -67,6 +69,9 @@ pub async fn send(
 ) -> Result<Exit, Failure> {
     let waiting = asked.waiting;
     let (spec, answer) = submit::apply(session, client, loaded, asked.prune, asked.expected_release).await?;
+    if let After::Report(format) = asked.after {
+        return Box::pin(report(session, client, goal(&spec, &answer), &answer, waiting, format)).await;
+    }
     say_changes(session, &spec, &answer)?;
     if waiting.no_wait {
         let ctl = session.ctl();
@@ -79,7 +84,7 @@ pub async fn send(
     let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(&spec, &answer) };
     let ended = wait::until(&mut session.terminal, client, goal, waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
-        show_result(session, snapshot)?;
+        show_result(session, snapshot, client.socket().is_some())?;
         say_unnamed_volumes(session, &spec, snapshot, &changed);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
         if asked.after == After::Return {
@@ -87,6 +92,41 @@ pub async fn send(
         }
     }
     wait::conclude(session, ended, waiting.timeout, &format!("project {}", spec.name))
+}
+
+async fn report(
+    session: &mut Session,
+    client: &Client,
+    goal: WaitGoal,
+    answer: &v1::ApplyProjectResponse,
+    waiting: Waiting,
+    format: DataFormat,
+) -> Result<Exit, Failure> {
+    let name = goal.project.clone();
+    let ended = match waiting.no_wait {
+        true => None,
+        false => Some(wait::until(&mut session.terminal, client, goal, waiting.timeout).await?),
+    };
+    let state = match &ended {
+        None | Some(WaitOutcome::TimedOut(_) | WaitOutcome::Interrupted) => "accepted",
+        Some(WaitOutcome::Done(_)) => "done",
+        Some(WaitOutcome::Failed(_)) => "failed",
+        Some(WaitOutcome::RolledBack(_)) => "rolled-back",
+        Some(WaitOutcome::Superseded(_)) => "superseded",
+    };
+    let items: Vec<_> = answer
+        .services
+        .iter()
+        .map(|s| serde_json::json!({"name": format!("{name}/{}", s.service), "state": s.change}))
+        .collect();
+    let mut document = serde_json::json!({
+        "kind": "Apply", "name": name, "state": state, "release": answer.release, "changed": answer.changed, "items": items
+    });
+    if let Some(WaitOutcome::Done(snapshot)) = &ended {
+        document["tasks"] = snapshot.tasks.iter().map(|task| serde_json::json!(json::Task::from(task))).collect();
+    }
+    session.terminal.print(&format.render(&document))?;
+    ended.map_or(Ok(Exit::Done), |ended| wait::conclude(session, ended, waiting.timeout, &format!("project {name}")))
 }
 
 fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {
@@ -103,6 +143,7 @@ fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {
         services: spec.services.iter().map(|(name, s)| (name.to_string(), s.replicas)).collect(),
         once: spec.services.keys().filter(|name| ends(spec, name)).map(ToString::to_string).collect(),
         removed,
+        stops: false,
         cluster_since_unix_ms: None,
     }
 }
@@ -137,13 +178,13 @@ fn say_changes(session: &mut Session, spec: &ProjectSpec, answer: &v1::ApplyProj
     Ok(())
 }
 
-fn show_result(session: &mut Session, snapshot: &v1::Snapshot) -> Result<(), Failure> {
+fn show_result(session: &mut Session, snapshot: &v1::Snapshot, is_local: bool) -> Result<(), Failure> {
     let table = views::tasks(snapshot, false);
     if !table.is_empty() {
         let width = session.terminal.width;
         session.terminal.print(&format!("\n{}", table.render(width)))?;
     }
-    let urls = views::urls(snapshot);
+    let urls = views::urls(snapshot, is_local);
     if !urls.is_empty() {
         session.terminal.line("")?;
     }

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use clap::ValueEnum;
 use proto::states::SlotState;
 use proto::v1;
+use serde_json::{Value, json};
 
 use crate::args::{DescribeArgs, Kind};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
+use crate::name::thing::Thing;
 use crate::name::{self, Scope, full};
+use crate::output::json;
 use crate::output::style::{BOLD, DIM, of_state, paint};
 use crate::output::table::{Table, one_line};
 use crate::output::views::{self, bytes, cores, health_word, phase_word, task_name};
@@ -23,16 +27,27 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
     let scope = manifest_loader::scope(session, &args.scope);
     let client = session.client().await?;
     let snapshot = client.snapshot("", EVENTS_READ).await?;
-    let page = match args.kind {
-        Kind::Projects => project(&args.name, &snapshot)?,
-        Kind::Services | Kind::Tasks => service_or_task(&args.name, args.kind, &scope, &snapshot)?,
-        Kind::Nodes => node(&args.name, &snapshot)?,
-        Kind::Servers => server(&args.name, &snapshot)?,
-        Kind::Volumes => volume(&args.name, &scope, &snapshot)?,
+    let (kind, name) = kind_and_name(args, &scope, &snapshot)?;
+    let mut page = match kind {
+        Kind::Projects => project(name, &snapshot)?,
+        Kind::Services | Kind::Tasks => service_or_task(name, kind, &scope, &snapshot)?,
+        Kind::Nodes => node(name, &snapshot)?,
+        Kind::Servers => server(name, &snapshot)?,
+        Kind::Volumes => volume(name, &scope, &snapshot)?,
         Kind::Events | Kind::Audit | Kind::All => {
             return Err(Failure::usage("only a project, service, task, node, server or volume can be described"));
         }
     };
+    // A server of the first release does not know this call.
+    if let Some(key) = page.service.take()
+        && let Ok(container) = client.container(key).await
+    {
+        page.container(&container);
+    }
+    if let Some(format) = args.output.format {
+        session.terminal.print(&format.render(&page.data))?;
+        return Ok(Exit::Done);
+    }
     session.terminal.print(&page.render(session.terminal.width))?;
     if let Some(next) = page.next {
         let ctl = session.ctl();
@@ -41,15 +56,67 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
     Ok(Exit::Done)
 }
 
+fn kind_and_name<'a>(
+    args: &'a DescribeArgs,
+    scope: &Scope,
+    snapshot: &v1::Snapshot,
+) -> Result<(Kind, &'a str), Failure> {
+    let (first, kind) = (args.first.as_str(), Kind::from_str(&args.first, false));
+    if let Some(name) = &args.name {
+        let unknown = |_| {
+            Failure::usage(format!("`{first}` is no kind")).hint("write project, service, task, node, server or volume")
+        };
+        return Ok((kind.map_err(unknown)?, name));
+    }
+    let kind = match Thing::any(first, scope, snapshot) {
+        Ok((Thing::Service(_), _)) => Kind::Services,
+        Ok((Thing::Project(_), _)) => Kind::Projects,
+        Ok((Thing::Node { .. }, _)) => Kind::Nodes,
+        Err(_) if volume(first, scope, snapshot).is_ok() => Kind::Volumes,
+        Err(_) if server(first, snapshot).is_ok() => Kind::Servers,
+        Err(_) if service_or_task(first, Kind::Tasks, scope, snapshot).is_ok() => Kind::Tasks,
+        Err(_) if kind.is_ok() => return Err(Failure::usage(format!("a name must follow `{first}`"))),
+        Err(failure) => return Err(failure),
+    };
+    Ok((kind, first))
+}
+
 /// The output of `describe`: key-value fields followed by tables.
 #[derive(Debug, Default)]
 struct Page {
     fields: Vec<(&'static str, String)>,
     sections: Vec<(&'static str, Table)>,
     next: Option<String>,
+    /// For `-o`: the item of `ctl get`, with its kind and events.
+    data: Value,
+    /// The service whose container settings belong on the page.
+    service: Option<v1::ServiceKey>,
 }
 
 impl Page {
+    fn of(kind: &str, item: impl serde::Serialize) -> Page {
+        let mut data = json!(item);
+        data["kind"] = kind.into();
+        Page { data, ..Page::default() }
+    }
+
+    fn container(&mut self, container: &v1::GetContainerResponse) {
+        let v1::GetContainerResponse { entrypoint, command, environment, mounts, user } = container;
+        let quoted =
+            |word: &String| if word.is_empty() || word.contains(' ') { format!("{word:?}") } else { one_line(word) };
+        self.field("Entrypoint", entrypoint.iter().map(quoted).collect::<Vec<_>>().join(" "));
+        self.field("Command", command.iter().map(quoted).collect::<Vec<_>>().join(" "));
+        self.field("User", one_line(user));
+        self.field("Variables", one_line(&environment.join(", ")));
+        self.field(
+            "Mounts",
+            mounts.iter().map(|(path, what)| one_line(&format!("{path} is {what}")) + "\n").collect::<String>(),
+        );
+        self.data["settings"] = json!({
+            "entrypoint": entrypoint, "command": command, "environment": environment, "mounts": mounts, "user": user
+        });
+    }
+
     fn field(&mut self, name: &'static str, value: impl Into<String>) {
         let value: String = value.into();
         if !value.is_empty() {
@@ -78,6 +145,7 @@ impl Page {
         part.events.retain(|e| about(&e.subject));
         part.events.sort_by_key(|e| std::cmp::Reverse((e.revision, e.number)));
         part.events.truncate(EVENTS_SHOWN);
+        self.data["events"] = part.events.iter().map(|event| json!(json::Event::from(event))).collect();
         self.section("Events", views::events(&part, false));
     }
 
@@ -101,7 +169,7 @@ impl Page {
 
 fn project(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     let project = name::thing::project(name, snapshot)?;
-    let mut page = Page::default();
+    let mut page = Page::of("Project", json::Project::from(project));
     page.field("Project", paint(BOLD, &project.name));
     page.state(&project.state);
     page.field("Release", project.release.to_string());
@@ -142,7 +210,9 @@ fn service_or_task(text: &str, kind: Kind, scope: &Scope, snapshot: &v1::Snapsho
 }
 
 fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
-    let mut page = Page::default();
+    let mut page =
+        Page::of("Service", snapshot.services.iter().find(|s| s.key.as_ref() == Some(key)).map(json::Service::from));
+    page.service = Some(key.clone());
     let name = full(key);
     page.field("Service", paint(BOLD, &name));
     for service in snapshot.services.iter().filter(|s| s.key.as_ref() == Some(key)) {
@@ -188,7 +258,8 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
 }
 
 fn task_page(task: &v1::Task, snapshot: &v1::Snapshot) -> Page {
-    let mut page = Page::default();
+    let mut page = Page::of("Task", json::Task::from(task));
+    page.service = task.service.clone().filter(|_| !task.outdated);
     let status = task.status.clone().unwrap_or_default();
     let (name, now) = (task_name(task), snapshot.at_unix_ms);
     page.field("Task", format!("{} ({})", paint(BOLD, &name), proto::id::TaskId(task.id)));
@@ -227,7 +298,7 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     let node = name::thing::node(name, snapshot)?;
     let info = node.info.clone().unwrap_or_default();
     let (conditions, reserved) = (node.conditions.clone().unwrap_or_default(), node.reserved.unwrap_or_default());
-    let mut page = Page::default();
+    let mut page = Page::of("Node", json::Node::from(node));
     page.field("Node", format!("{} ({})", paint(BOLD, &info.hostname), info.id));
     page.state(&node.state);
     page.field("Reason", one_line(&node.reason));
@@ -283,7 +354,7 @@ fn engine(info: &v1::NodeInfo) -> &str {
 fn server(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     let found = snapshot.servers.iter().find(|s| s.id == name);
     let server = found.ok_or_else(|| name::not_found("server", name).hint("see `ctl get servers`"))?;
-    let mut page = Page::default();
+    let mut page = Page::of("Server", json::Server::from(server));
     page.field("Server", paint(BOLD, &server.id));
     page.state(&server.state);
     page.field("Role", &server.role);
@@ -302,7 +373,7 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     let is_it = |v: &&v1::Volume| v.name == short && project.is_none_or(|p| v.project == p);
     let found = snapshot.volumes.iter().find(is_it);
     let volume = found.ok_or_else(|| name::not_found("volume", name).hint("see `ctl get volumes`"))?;
-    let mut page = Page::default();
+    let mut page = Page::of("Volume", json::Volume::from(volume));
     page.field("Volume", paint(BOLD, &format!("{}/{}", volume.project, volume.name)));
     page.state(&volume.state);
     page.field("Node", &volume.node);

@@ -33,7 +33,11 @@ pub async fn attach(session: &mut Session, args: &AttachArgs) -> Result<Exit, Fa
     let keys = if *terminal && *stdin && io::stdin().is_terminal() { "Ctrl-P Ctrl-Q" } else { "Ctrl-C" };
     let part = if *stdin { "" } else { "the output of " };
     session.terminal.say(&paint(DIM, &format!("attached to {part}{task}; {keys} leaves it running")));
-    Ok(console::join(stream, ProcessOwner::Service).await?.exit())
+    let end = console::join(stream, ProcessOwner::Service).await?;
+    if matches!(end, console::ConsoleEnd::Left(_)) && session.terminal.live {
+        session.terminal.say("");
+    }
+    Ok(end.exit())
 }
 
 /// Connects, and resolves a service or slot.

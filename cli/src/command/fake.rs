@@ -266,7 +266,7 @@ impl control_server::Control for Fake {
         let address = if asked.kind == "agent" { "10.0.0.1:7421".to_owned() } else { String::new() };
         self.noted(|s| s.tokens_asked.push(asked));
         self.change()?;
-        Ok(Response::new(v1::CreateTokenResponse { token, id, expires_at_unix_ms, address }))
+        Ok(Response::new(v1::CreateTokenResponse { token, id, expires_at_unix_ms, address, authority: String::new() }))
     }
 
     async fn get_tokens(&self, _: Request<v1::GetTokensRequest>) -> Result<Response<v1::GetTokensResponse>, Status> {

@@ -14,6 +14,8 @@ use crate::output::table::Table;
 use crate::output::views;
 use crate::session::Session;
 
+const USAGE_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+
 #[derive(Debug, Clone)]
 struct Selection {
     kind: Kind,
@@ -40,7 +42,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
     let here = args.name.is_some().then(|| manifest_loader::scope(session, &args.scope)).and_then(|scope| scope.here);
     let scope = Scope { asked: args.scope.project.clone(), here };
     let selection = Selection { kind: args.kind, name: args.name.clone(), scope };
-    list(session, selection, args.output, args.watch, args.stale).await
+    list(session, selection, args.output.or_names(args.quiet), args.watch, args.stale).await
 }
 
 pub async fn ps(session: &mut Session, args: &PsArgs) -> Result<Exit, Failure> {
@@ -53,7 +55,7 @@ pub async fn ps(session: &mut Session, args: &PsArgs) -> Result<Exit, Failure> {
         scope.asked = here.filter(|here| snapshot.projects.iter().any(|p| p.name == *here));
     }
     let selection = Selection { kind: Kind::Tasks, name: args.name.clone(), scope };
-    list(session, selection, args.output, args.watch, args.stale).await
+    list(session, selection, args.output.or_names(args.quiet), args.watch, args.stale).await
 }
 
 async fn read(client: &Client, stale: bool) -> Result<v1::Snapshot, Failure> {
@@ -75,6 +77,13 @@ async fn list(
     }
     let shown = select(&selection, snapshot)?;
     if !watch {
+        if selection.kind == Kind::Nodes
+            && !stale
+            && let Some(table) = nodes_with_usage(&client, &shown, output.format).await
+        {
+            session.terminal.print(&table.render(session.terminal.width.filter(|_| output.format == Format::Table)))?;
+            return Ok(Exit::Done);
+        }
         let text = render(&selection, &shown, output, session.terminal.width);
         if text.is_empty() {
             say_nothing(session, &selection);
@@ -83,6 +92,16 @@ async fn list(
         return Ok(Exit::Done);
     }
     follow(session, Watch::new(&client, "", 0), &selection, output).await
+}
+
+/// `None` if no table is wanted, or the nodes do not tell their usage promptly.
+async fn nodes_with_usage(client: &Client, snapshot: &v1::Snapshot, format: Format) -> Option<Table> {
+    let mut table =
+        matches!(format, Format::Table | Format::Wide).then(|| views::nodes(snapshot, format == Format::Wide))?;
+    let request = v1::GetUsageRequest { nodes_only: true, span_ms: 30_000, ..v1::GetUsageRequest::default() };
+    let usage = tokio::time::timeout(USAGE_WITHIN, Box::pin(client.usage(request))).await.ok()?.ok()?;
+    crate::output::usage::add_to_nodes(&mut table, snapshot, &usage);
+    (!usage.series.is_empty()).then_some(table)
 }
 
 async fn follow(

@@ -9,6 +9,9 @@ use anstyle::Style;
 use proto::id::TaskId;
 use proto::log_lines::Line;
 use proto::v1;
+use regex_automata::dfa::{Automaton, dense};
+use regex_automata::nfa::thompson;
+use regex_automata::util::syntax;
 
 use crate::args::LogsArgs;
 use crate::client::CallError;
@@ -19,10 +22,11 @@ use crate::name::{self, Scope, thing};
 use crate::output::Terminal;
 use crate::output::style::{DIM, PALETTE, PLAIN, paint};
 use crate::session::Session;
-use crate::time::{now_ms, rfc3339};
+use crate::time::rfc3339;
 
 /// A line longer than this is shown in pieces, so that memory stays bounded.
 const LINE_MAX_BYTES: usize = 64 * 1024;
+const PATTERN_MAX_BYTES: Option<usize> = Some(8 << 20);
 
 pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure> {
     for text in &args.names {
@@ -33,16 +37,16 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
         return Err(Failure::usage("no service is named, and no Compose file here names a project")
             .hint("name a service or a project: `ctl logs NAME`; `ctl ps` lists them"));
     }
+    let printer = Printer::of(args)?;
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
+    if args.previous {
+        return super::previous_logs::run(session, &client, args, (&scope, &snapshot), printer).await;
+    }
     let targets = targets(&args.names, &scope, &snapshot)?;
-    let several = containers(&targets, &snapshot) > 1 || args.follow;
-    let since = args.since.map(|span| now_ms().saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)));
-    let query = v1::LogQuery { follow: args.follow, tail: args.tail, since_unix_ms: since, batched: true };
+    let mut printer = printer.for_several(containers(&targets, &snapshot) > 1 || args.follow);
+    let query = v1::LogQuery { follow: args.follow, tail: args.tail, since_unix_ms: args.since, batched: true };
     let mut logs = Logs::new(client, targets, query);
-    let format =
-        LogFormat { prefixed: several && !args.no_log_prefix, timestamps: args.timestamps, plain: args.no_color };
-    let mut printer = Printer::new(format);
     let mut missing = Vec::new();
     let interrupt = tokio::signal::ctrl_c();
     tokio::pin!(interrupt);
@@ -89,7 +93,7 @@ fn conclude(session: &mut Session, missing: Vec<LogGap>) -> Result<Exit, Failure
 }
 
 /// Resolves each name as a service or slot, or else as a project. Without names, selects the current project.
-fn targets(names: &[String], scope: &Scope, snapshot: &v1::Snapshot) -> Result<Vec<v1::LogTarget>, Failure> {
+pub(super) fn targets(names: &[String], scope: &Scope, snapshot: &v1::Snapshot) -> Result<Vec<v1::LogTarget>, Failure> {
     let whole = |project: &str| v1::LogTarget { project: project.to_owned(), ..v1::LogTarget::default() };
     if let (true, Some(project)) = (names.is_empty(), scope.project()) {
         return Ok(vec![whole(&thing::project(project, snapshot)?.name)]);
@@ -152,6 +156,9 @@ pub struct LogFormat {
 #[derive(Debug)]
 pub struct Printer {
     format: LogFormat,
+    json: bool,
+    until_unix_ms: Option<u64>,
+    pattern: Option<Box<dense::DFA<Vec<u32>>>>,
     width: usize,
     /// Each container's prefix and colour, by source and task id. Older servers send no task id.
     names: BTreeMap<(String, u64), (String, Style)>,
@@ -162,7 +169,41 @@ pub struct Printer {
 
 impl Printer {
     pub fn new(format: LogFormat) -> Printer {
-        Printer { format, width: 0, names: BTreeMap::new(), partial: BTreeMap::new() }
+        Printer {
+            format,
+            json: false,
+            until_unix_ms: None,
+            pattern: None,
+            width: 0,
+            names: BTreeMap::new(),
+            partial: BTreeMap::new(),
+        }
+    }
+
+    fn of(args: &LogsArgs) -> Result<Printer, Failure> {
+        let format = LogFormat { prefixed: !args.no_log_prefix, timestamps: args.timestamps, plain: args.no_color };
+        let compile = |text: &String| {
+            dense::Builder::new()
+                .configure(
+                    dense::Config::new().dfa_size_limit(PATTERN_MAX_BYTES).determinize_size_limit(PATTERN_MAX_BYTES),
+                )
+                .thompson(thompson::Config::new().utf8(false).nfa_size_limit(PATTERN_MAX_BYTES))
+                .syntax(syntax::Config::new().unicode(false).utf8(false))
+                .build(text)
+                .map(Box::new)
+                .map_err(|_| {
+                    Failure::usage(format!("--grep: `{text}` is not a regular expression, or too complex"))
+                        .hint("put a backslash before ( [ { * + ? to match them as they are")
+                })
+        };
+        let pattern = args.grep.as_ref().map(compile).transpose()?;
+        Ok(Printer { json: args.output.is_some(), until_unix_ms: args.until, pattern, ..Printer::new(format) })
+    }
+
+    /// The lines of a single container get no prefix.
+    pub(super) fn for_several(mut self, several: bool) -> Printer {
+        self.format.prefixed &= several;
+        self
     }
 
     /// Prints the complete lines and returns any problems reported with them.
@@ -183,9 +224,10 @@ impl Printer {
     /// Flushes partial lines.
     pub fn finish(&mut self, terminal: &mut Terminal) -> Result<(), Failure> {
         let mut text = String::new();
-        for ((source, task, _), (at_unix_ns, bytes)) in std::mem::take(&mut self.partial) {
-            let prefix = self.prefix(&v1::LogLines { source, task, ..v1::LogLines::default() });
-            self.write(&mut text, &prefix, at_unix_ns, &bytes);
+        for ((source, task, stderr), (at_unix_ns, bytes)) in std::mem::take(&mut self.partial) {
+            let of = v1::LogLines { source, task, ..v1::LogLines::default() };
+            let prefix = self.prefix(&of);
+            self.write(&mut text, &prefix, &of, Line { at_unix_ns, stderr, bytes: &bytes });
         }
         Ok(terminal.print(&text)?)
     }
@@ -194,7 +236,7 @@ impl Printer {
         if self.partial.is_empty()
             && let Some(whole) = line.bytes.strip_suffix(b"\n").filter(|whole| whole.len() <= LINE_MAX_BYTES)
         {
-            return self.write(text, prefix, line.at_unix_ns, whole);
+            return self.write(text, prefix, of, Line { bytes: whole, ..line });
         }
         let key = (of.source.clone(), of.task, line.stderr);
         let (mut at, mut bytes) = self.partial.remove(&key).unwrap_or((line.at_unix_ns, Vec::new()));
@@ -203,7 +245,7 @@ impl Printer {
         while let Some(end) =
             rest.iter().position(|b| *b == b'\n').or((rest.len() > LINE_MAX_BYTES).then_some(LINE_MAX_BYTES))
         {
-            self.write(text, prefix, at, &rest[..end]);
+            self.write(text, prefix, of, Line { at_unix_ns: at, bytes: &rest[..end], ..line });
             let skip = usize::from(rest.get(end) == Some(&b'\n'));
             rest = &rest[end + skip..];
             at = line.at_unix_ns;
@@ -213,7 +255,19 @@ impl Printer {
         }
     }
 
-    fn write(&self, text: &mut String, prefix: &str, at_unix_ns: u64, bytes: &[u8]) {
+    fn write(&self, text: &mut String, prefix: &str, of: &v1::LogLines, Line { at_unix_ns, stderr, bytes }: Line<'_>) {
+        let words = String::from_utf8_lossy(bytes);
+        let words = words.trim_end_matches('\r');
+        let is_late = self.until_unix_ms.is_some_and(|until| at_unix_ns / 1_000_000 > until);
+        if is_late || self.pattern.as_ref().is_some_and(|pattern| pattern.try_search_fwd(&words.into()) == Ok(None)) {
+            return;
+        }
+        if self.json {
+            let (at, stream) = (rfc3339(at_unix_ns / 1_000_000), if stderr { "stderr" } else { "stdout" });
+            let id = TaskId(of.task).to_string();
+            let line = serde_json::json!({"name": of.source, "id": id, "at": at, "stream": stream, "message": words});
+            return text.push_str(&crate::output::json::to_json_line(&line));
+        }
         text.push_str(prefix);
         if self.format.timestamps
             && at_unix_ns > 0
@@ -222,8 +276,7 @@ impl Printer {
             let moment = format!("{moment} ");
             text.push_str(&if self.format.plain { moment } else { paint(DIM, &moment) });
         }
-        let words = String::from_utf8_lossy(bytes);
-        text.push_str(words.trim_end_matches('\r'));
+        text.push_str(words);
         text.push('\n');
     }
 

@@ -40,6 +40,8 @@ pub struct WaitGoal {
     pub release: Option<u64>,
     /// Services that must run, with their replicas.
     pub services: BTreeMap<String, u32>,
+    /// They must be stopped instead.
+    pub stops: bool,
     /// The services that are one-off jobs.
     pub once: BTreeSet<String>,
     /// Services that must be gone.
@@ -127,6 +129,9 @@ impl Judge {
         }
         if let Some(words) = self.superseded(snapshot) {
             return Verdict::Superseded(words);
+        }
+        if self.goal.stops {
+            return if self.all_settled(snapshot, now_ms) { Verdict::Done } else { Verdict::Wait };
         }
         let stuck = self.stuck(snapshot);
         if !stuck.is_empty() {
@@ -294,6 +299,9 @@ impl Judge {
 
     fn settled(&self, snapshot: &v1::Snapshot, name: &str, now_ms: u64) -> bool {
         let Some(service) = self.service(snapshot, name) else { return false };
+        if self.goal.stops {
+            return service.state() == Some(ServiceState::Stopped);
+        }
         let Some(wanted) = self.goal.services.get(name) else { return false };
         // Only the server knows a global service's replica count. Zero eligible nodes does not count as success.
         let wanted = &if service.global { service.replicas } else { *wanted };

@@ -26,6 +26,9 @@ pub async fn run(session: &mut Session, args: &RolloutArgs) -> Result<Exit, Fail
         RolloutCommand::Status(args) => status(session, args).await,
         RolloutCommand::History(args) => history(session, args).await,
         RolloutCommand::Undo(args) => undo(session, args).await,
+        RolloutCommand::Restart(args) => {
+            Box::pin(super::lifecycle::run(session, args, v1::LifecycleAction::Restart)).await
+        }
         RolloutCommand::Pause(args) => steer(session, args, v1::RolloutAction::Pause, "paused").await,
         RolloutCommand::Resume(args) => steer(session, args, v1::RolloutAction::Resume, "goes on").await,
     }

@@ -452,11 +452,18 @@ async fn a_server_that_does_not_answer_is_a_timeout() {
 }
 
 #[tokio::test]
+async fn a_slot_in_change_is_one_row() {
+    let tasks = vec![task(11, "shop/web.1", "ready"), task(12, "shop/web.1", "starting")];
+    let mut world = World::new(shop(vec![service("shop/web", "updating", 1, 1)], tasks));
+    assert_eq!(world.ctl("ps").await, 0);
+    let text = world.out.text();
+    assert!(text.lines().count() == 2 && text.contains("starting") && text.contains("the old task is ready"), "{text}");
+}
+
+#[tokio::test]
 async fn words_of_other_programs_lead_to_ours() {
     let mut world = World::new(running());
-    for (line, ours) in
-        [("up -d", "ctl apply"), ("down -v", "ctl delete"), ("run -it x sh", "ctl apply"), ("ls", "ctl get projects")]
-    {
+    for (line, ours) in [("up -d", "ctl apply"), ("down -v", "ctl delete"), ("ls", "ctl get projects")] {
         assert_eq!(world.ctl(line).await, 2, "{line}");
         assert!(world.err.text().contains(ours), "{line}: {}", world.err.text());
     }

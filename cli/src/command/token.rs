@@ -1,5 +1,8 @@
 //! `ctl token`: join tokens. Only the token itself goes to stdout, so that it can be piped.
 
+use std::time::Duration;
+
+use proto::join_token::JoinToken;
 use proto::v1;
 use serde::Serialize;
 
@@ -13,10 +16,10 @@ use crate::time::{age, age_since, rfc3339};
 
 pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exit, Failure> {
     let role = match (args.kind, args.role) {
-        (Joining::Agent | Joining::Server, Some(_)) => {
+        (Joining::Agent | Joining::Server | Joining::Program, Some(_)) => {
             return Err(Failure::usage("only operators have a role; leave --role out"));
         }
-        (Joining::Agent | Joining::Server, None) => "",
+        (Joining::Agent | Joining::Server | Joining::Program, None) => "",
         (Joining::Operator, None | Some(OperatorRole::Viewer)) => "viewer",
         (Joining::Operator, Some(OperatorRole::Deployer)) => "deployer",
         (Joining::Operator, Some(OperatorRole::Admin)) => "admin",
@@ -25,11 +28,13 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
         Joining::Agent => "agent",
         Joining::Operator => "operator",
         Joining::Server => "server",
+        Joining::Program => "program",
     };
+    let usual = Duration::from_secs(if args.kind == Joining::Program { 365 * 86_400 } else { 3_600 });
     let asked = v1::CreateTokenRequest {
         kind: kind.to_owned(),
         uses: args.uses,
-        valid_ms: u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX),
+        valid_ms: u64::try_from(args.expires.unwrap_or(usual).as_millis()).unwrap_or(u64::MAX),
         role: role.to_owned(),
         project: args.project.clone().unwrap_or_default(),
         name: args.name.clone().unwrap_or_default(),
@@ -37,9 +42,23 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
     let valid = age(asked.valid_ms);
     let made = session.client().await?.create_token(asked).await?;
     session.terminal.line(&made.token)?;
-    let times = if args.uses == 1 { "once".to_owned() } else { format!("{} times", args.uses) };
+    if let Some(file) = &args.ca_file {
+        std::fs::write(session.dir.join(file), &made.authority).map_err(|error| {
+            Failure::refused(format!("token {} was made, but {} cannot be written: {error}", made.id, file.display()))
+        })?;
+    }
+    let times = match (args.kind, args.uses) {
+        (Joining::Program, _) => "any number of times".to_owned(),
+        (_, 1) => "once".to_owned(),
+        (_, uses) => format!("{uses} times"),
+    };
     let mut notes = vec![format!("token {}: {times}, within {valid}; it is not shown again", made.id)];
     notes.push(match (made.address.as_str(), args.kind) {
+        ("", Joining::Program) => "nothing can read the metrics yet: start this server with --listen IP".to_owned(),
+        (address, Joining::Program) => {
+            let name = made.token.parse().map(|token: JoinToken| proto::identity::server_name(token.cluster));
+            format!("for Prometheus: url https://{address}/metrics/targets, server_name {}", name.unwrap_or_default())
+        }
         ("", _) => "other hosts cannot join yet: start this server with --listen IP".to_owned(),
         (address, Joining::Agent) => format!("on the other host: agent --join {address} --token-file FILE"),
         (address, Joining::Server) => {
@@ -54,8 +73,13 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
 }
 
 pub async fn revoke(session: &mut Session, id: &str) -> Result<Exit, Failure> {
-    session.client().await?.revoke_token(id).await?;
-    session.terminal.say(&format!("token {id} revoked: those who already joined with it keep their access"));
+    let client = session.client().await?;
+    let is_program =
+        client.tokens().await.is_ok_and(|all| all.tokens.iter().any(|t| t.id == id && t.kind == "program"));
+    client.revoke_token(id).await?;
+    let effect =
+        if is_program { "it is refused from now on" } else { "those who already joined with it keep their access" };
+    session.terminal.say(&format!("token {id} revoked: {effect}"));
     Ok(Exit::Done)
 }
 

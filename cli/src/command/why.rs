@@ -30,7 +30,14 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         title = format!("{caller} -> {title}");
         request.reaches = request.service.replace(caller.key);
     }
-    show(session, &title, &client.why(request).await?)?;
+    let why = client.why(request).await?;
+    if let Some(format) = args.output.format {
+        let v1::WhyResponse { now, cause, next, detail } = why;
+        let why = serde_json::json!({"kind": "Why", "name": title, "now": now, "cause": cause, "next": next, "detail": detail});
+        session.terminal.print(&format.render(&why))?;
+        return Ok(Exit::Done);
+    }
+    show(session, &title, &why)?;
     let ctl = session.ctl();
     for other in others {
         session.terminal.say(&format!("\nnote: there is a {other} too: {ctl} why {other}"));

@@ -7,6 +7,7 @@ pub mod plan;
 pub mod progress;
 pub mod style;
 pub mod table;
+pub mod usage;
 pub mod views;
 
 use std::fmt::Display;
@@ -100,6 +101,12 @@ impl Terminal {
         self.out.flush()
     }
 
+    /// Like `line`, after a cursor movement that `NO_COLOR` must not strip. Only if `out_is_terminal`.
+    pub fn redraw(&mut self, movement: &str, text: &str) -> io::Result<()> {
+        io::stdout().write_all(movement.as_bytes())?;
+        self.line(text)
+    }
+
     /// Writes a line to stdout.
     pub fn line(&mut self, text: &str) -> io::Result<()> {
         self.print(&format!("{text}\n"))
@@ -112,12 +119,12 @@ impl Terminal {
 
     /// Prints a `note:` line to stderr for each item.
     pub fn notes(&mut self, notes: impl IntoIterator<Item: Display>) {
-        notes.into_iter().for_each(|note| self.say(&format!("{} {note}", paint(BOLD, "note:"))));
+        notes.into_iter().for_each(|note| self.say_wrapped(&paint(BOLD, "note: "), &note.to_string()));
     }
 
     /// Prints the server's notices to stderr, dimmed.
     pub fn server_notes<'n>(&mut self, notes: impl IntoIterator<Item = &'n String>) {
-        notes.into_iter().for_each(|note| self.say(&paint(DIM, &format!("note: {note}"))));
+        notes.into_iter().for_each(|note| self.say_wrapped(&paint(DIM, "note: "), note));
     }
 
     /// Prints `head` and `text` to stderr, word-wrapped with a hanging indent if stdout is a terminal. Container log

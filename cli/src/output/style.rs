@@ -27,7 +27,7 @@ pub fn of_state(state: &str) -> Style {
         "ready" | "running" | "complete" | "healthy" | "in-use" | "leader" | "follower" | "unchanged" | "done" => GOOD,
         "failed" | "unhealthy" | "backing-off" | "lost" | "degraded" | "down" | "unreachable" | "rolled-back"
         | "paused" => BAD,
-        "idle" | "learner" | "superseded" | "waits" | "" => PLAIN,
+        "idle" | "stopped" | "learner" | "superseded" | "waits" | "" => PLAIN,
         _ => MOVING,
     }
 }

@@ -60,6 +60,19 @@ impl Table {
         self.rows.push(cells);
     }
 
+    /// Puts a column in front of the one called `before`, which is then called `renamed`.
+    pub fn insert(
+        &mut self,
+        title: &'static str,
+        cells: impl Iterator<Item = Cell>,
+        before: &str,
+        renamed: &'static str,
+    ) {
+        let Some(at) = self.titles.iter().position(|title| *title == before) else { return };
+        self.titles.splice(at..=at, [title, renamed]);
+        self.rows.iter_mut().zip(cells).for_each(|(row, cell)| row.insert(at, cell));
+    }
+
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }

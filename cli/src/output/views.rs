@@ -120,7 +120,7 @@ pub fn tasks(snapshot: &v1::Snapshot, wide: bool) -> Table {
 
 /// The task table, plus a row with the reason for each service that has no tasks yet.
 pub fn processes(snapshot: &v1::Snapshot, wide: bool) -> Table {
-    let mut table = tasks(snapshot, wide);
+    let mut table = if wide { tasks(snapshot, true) } else { tasks(&one_task_a_slot(snapshot), false) };
     for service in snapshot.services.iter().filter(|s| s.replicas > 0 && !s.reason.is_empty()) {
         if snapshot.tasks.iter().any(|t| t.service == service.key) {
             continue;
@@ -131,6 +131,25 @@ pub fn processes(snapshot: &v1::Snapshot, wide: bool) -> Table {
         table.row(row);
     }
     table
+}
+
+/// Keeps the newest wanted task of each slot, and names the others in its reason.
+fn one_task_a_slot(snapshot: &v1::Snapshot) -> v1::Snapshot {
+    let slots = snapshot.tasks.chunk_by(|a, b| (&a.service, a.slot) == (&b.service, b.slot));
+    let tasks = slots.filter_map(|slot| {
+        let main = slot.iter().max_by_key(|task| (task.is_wanted(), !task.outdated, task.id))?;
+        let others = slot.iter().filter(|task| task.id != main.id).map(|task| {
+            format!(
+                "the {} task is {} on {}",
+                if task.id < main.id { "old" } else { "newer" },
+                task.state,
+                task.node_name
+            )
+        });
+        let reasons: Vec<String> = others.chain([trouble(snapshot, main)]).filter(|text| !text.is_empty()).collect();
+        Some(v1::Task { reason: reasons.join("; "), ..main.clone() })
+    });
+    v1::Snapshot { tasks: tasks.collect(), ..snapshot.clone() }
 }
 
 /// The task's own reason, or else a problem with its node's Docker or its published ports, even if it is ready.
@@ -303,14 +322,14 @@ pub fn bytes(count: u64) -> String {
 const NOT_HTTP: [u32; 16] = [21, 22, 25, 53, 110, 143, 389, 587, 993, 1433, 1883, 3306, 4222, 5432, 5672, 6379];
 
 /// The address of each published port, as (service, `http://localhost:8080`).
-pub fn urls(snapshot: &v1::Snapshot) -> Vec<(String, String)> {
+pub fn urls(snapshot: &v1::Snapshot, is_local: bool) -> Vec<(String, String)> {
     let mut urls = Vec::new();
     for service in &snapshot.services {
         let name = service.key.clone().unwrap_or_default().service;
         for port in service.ports.iter().filter(|p| p.bound != 0) {
             let spec = port.port.clone().unwrap_or_default();
             let host = match spec.host_ip.as_deref() {
-                None | Some("0.0.0.0" | "::" | "127.0.0.1" | "::1") => published_host(snapshot, &port.node),
+                None | Some("0.0.0.0" | "::" | "127.0.0.1" | "::1") => published_host(snapshot, &port.node, is_local),
                 Some(ip) if ip.contains(':') => format!("[{ip}]"),
                 Some(ip) => ip.to_owned(),
             };
@@ -328,12 +347,12 @@ pub fn urls(snapshot: &v1::Snapshot) -> Vec<(String, String)> {
     urls
 }
 
-/// The host for a published port's URL. A single-node cluster is assumed to be `localhost`.
-fn published_host(snapshot: &v1::Snapshot, node: &str) -> String {
+/// The host for a published port's URL. A single node behind a local socket is taken to be `localhost`.
+fn published_host(snapshot: &v1::Snapshot, node: &str, is_local: bool) -> String {
     let info = |n: &v1::Node| n.info.clone().unwrap_or_default();
     let of_node = snapshot.nodes.iter().map(info).find(|i| i.id == node || i.hostname == node);
     match of_node {
-        Some(info) if snapshot.nodes.len() > 1 => info.addresses.first().cloned().unwrap_or(info.hostname),
+        Some(info) if snapshot.nodes.len() > 1 || !is_local => info.addresses.first().cloned().unwrap_or(info.hostname),
         _ => "localhost".to_owned(),
     }
 }

@@ -1,6 +1,6 @@
 //! The commands in the Raft log. A new variant or field may be proposed only after `State.version` is raised.
 
-use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, RequestId, ServerId, ServiceKey, TaskId};
+use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, RequestId, ServerId, ServiceKey, ServiceName, TaskId};
 use proto::identity::Subject;
 use proto::node::{NodeConditions, NodeInfo};
 use proto::revision::{Revision, Time, Wall};
@@ -9,10 +9,12 @@ use proto::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::as_bytes;
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token};
+use super::model::{LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
-use super::state::versions::{FIRST_RELEASE, FIRST_VERSION, IMAGES, NODE_REMOVAL, SLOT_VOLUMES, WIREGUARD};
+use super::state::versions::{
+    FIRST_RELEASE, FIRST_VERSION, IMAGES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
+};
 
 /// A command with the time it was accepted at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +67,10 @@ pub enum Command {
     DeleteService { service: ServiceKey },
     /// Sets the number of replicas.
     ScaleService { service: ServiceKey, replicas: u32 },
+    /// Stops, starts or restarts services; all of the project if none is named.
+    ChangeLifecycle { project: ProjectName, services: BTreeSet<ServiceName>, action: LifecycleAction },
+    /// Makes the one-off service `name` from `service`.
+    Run { service: ServiceKey, name: ServiceName, options: Box<RunOptions> },
     /// Raises the State version once all servers support it, enabling the commands that need it.
     RaiseVersion { to: u32 },
     /// Pauses, resumes or undoes a service's rollout.
@@ -181,6 +187,8 @@ impl Command {
             Command::RemoveNode { .. } | Command::PutToken { token: Token { grant: Grant::Node(_), .. } } => {
                 NODE_REMOVAL
             }
+            Command::ChangeLifecycle { .. } | Command::Run { .. } => LIFECYCLE,
+            Command::PutToken { token: Token { grant: Grant::Program { .. }, .. } } => PROGRAM_TOKENS,
             Command::SettleImage { .. } => IMAGES,
             Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {

@@ -22,6 +22,7 @@ pub mod node;
 pub mod project;
 pub mod reach;
 pub mod rollout;
+mod stopped;
 mod unplaced;
 mod why;
 pub use unplaced::{FilterCount, NoNode};
@@ -152,6 +153,9 @@ pub fn service(state: &State, service: &Service) -> Judgement<ServiceState> {
     if service.removing {
         return word(ServiceState::Deleting, removing_reason(state, service));
     }
+    if service.is_stopped() {
+        return stopped::judge(state, service);
+    }
     let counts = counts(state, service);
     let set = SlotSet::of(state, service);
     let wanted = set.count();
@@ -260,7 +264,7 @@ fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
 
 /// How many slots of a service have no task because no node can hold one now.
 pub fn unplaced(state: &State, service: &Service) -> u32 {
-    if service.removing {
+    if !service.is_active() {
         return 0;
     }
     let set = SlotSet::of(state, service);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 use super::model::StopFirst;
-use super::state::versions::{FIRST_VERSION, HOST_PATHS, SLOT_VOLUMES};
+use super::state::versions::{FIRST_VERSION, HOST_PATHS, LIFECYCLE, SLOT_VOLUMES};
 use super::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,19 +19,28 @@ pub enum Reason {
     /// The container's spec changed; the old one must stop first.
     SpecChangedStopFirst,
     /// The spec changed; the new task pulls its image while the old one runs, and starts after that one stops.
-    Prepares { because: StopFirst },
+    Prepares {
+        because: StopFirst,
+    },
     /// The task being replaced has stopped.
     PredecessorStopped,
     /// A task of the new spec failed.
     NewTaskFailed,
     /// A task of the new spec was started and did not get ready.
-    NotReadyInTime { ms: u64 },
+    NotReadyInTime {
+        ms: u64,
+    },
     /// No node could hold a task of the new spec.
-    NotPlacedInTime { ms: u64 },
+    NotPlacedInTime {
+        ms: u64,
+    },
     /// The slot is due for an update, but its new task is unschedulable.
     NoNodeNow,
     /// More slots failed than `max_failure_ratio` allows.
-    TooManyFailed { failed: u32, allowed: u32 },
+    TooManyFailed {
+        failed: u32,
+        allowed: u32,
+    },
     /// Those slots that did not fail are done.
     OthersDone,
     /// Every slot is done.
@@ -42,21 +51,33 @@ pub enum Reason {
         without_node: u32,
     },
     /// Its successor is ready.
-    Superseded { by: TaskId },
+    Superseded {
+        by: TaskId,
+    },
     /// Its spec was replaced by a later one before it became ready.
     NeverReady,
     /// Fewer replicas are wanted.
-    ScaledDown { replicas: u32 },
+    ScaledDown {
+        replicas: u32,
+    },
     /// A global service's task is on an ineligible node, or in another node's slot.
-    Misplaced { because: String },
+    Misplaced {
+        because: String,
+    },
     /// The task's service was deleted or pruned.
     ServiceRemoved,
+    ServiceStopped,
+    OneOffExpired,
     /// The project of the task or volume is being deleted.
     ProjectDeleted,
     /// The task's node is marked down.
-    NodeLost { node: NodeId },
+    NodeLost {
+        node: NodeId,
+    },
     /// The lost node came back before the replacement was ready.
-    NodeCameBack { node: NodeId },
+    NodeCameBack {
+        node: NodeId,
+    },
     /// The task failed repeatedly on its node.
     KeptFailing {
         /// Failures in a row.
@@ -67,9 +88,14 @@ pub enum Reason {
     /// A lost node sends heartbeats again.
     HeardAgain,
     /// A dependency's condition is met.
-    DependencyMet { dependency: ServiceName, condition: DependencyCondition },
+    DependencyMet {
+        dependency: ServiceName,
+        condition: DependencyCondition,
+    },
     /// An optional dependency does not exist.
-    DependencyAbsent { dependency: ServiceName },
+    DependencyAbsent {
+        dependency: ServiceName,
+    },
     /// The last task of a service or project being deleted has stopped.
     NothingLeft,
     /// Nothing refers to it any more.
@@ -88,6 +114,7 @@ impl Reason {
         match self {
             Reason::Prepares { because: StopFirst::SlotVolume { .. } } => SLOT_VOLUMES,
             Reason::Prepares { because: StopFirst::HostPath { .. } } => HOST_PATHS,
+            Reason::ServiceStopped | Reason::OneOffExpired => LIFECYCLE,
             _ => FIRST_VERSION,
         }
     }
@@ -112,6 +139,8 @@ impl Reason {
             Reason::NeverReady => "never-ready",
             Reason::ScaledDown { .. } => "scaled-down",
             Reason::Misplaced { .. } => "misplaced",
+            Reason::ServiceStopped => "service-stopped",
+            Reason::OneOffExpired => "one-off-expired",
             Reason::ServiceRemoved => "service-removed",
             Reason::ProjectDeleted => "project-deleted",
             Reason::NodeLost { .. } => "node-lost",
@@ -158,6 +187,8 @@ impl fmt::Display for Reason {
             Reason::NeverReady => write!(f, "a later spec replaced it before it was ready"),
             Reason::ScaledDown { replicas } => write!(f, "scaled down to {replicas}"),
             Reason::Misplaced { because } => write!(f, "it is on the wrong node: {because}"),
+            Reason::ServiceStopped => write!(f, "an operator stopped its service"),
+            Reason::OneOffExpired => write!(f, "a one-off container that does not run is kept only for a while"),
             Reason::ServiceRemoved => write!(f, "its service is being removed"),
             Reason::ProjectDeleted => write!(f, "its project is being deleted"),
             Reason::NodeLost { node } => write!(f, "node {node} is lost"),

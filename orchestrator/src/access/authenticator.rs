@@ -65,6 +65,10 @@ impl Authenticator {
         }?;
         on_behalf_of.map_or(Ok(caller), |asker| delegation::caller(asker, &state))
     }
+
+    pub(super) fn check_bearer(&self, headers: &tonic::codegen::http::HeaderMap) -> Result<(), Status> {
+        super::bearer::check(headers, &self.state.borrow(), self.clock.wall())
+    }
 }
 
 /// Returns a channel that fires when an identity is added or removed, or its permissions change.

@@ -13,7 +13,7 @@ use tonic::codegen::http::{Request, Response};
 use tower::{Layer, Service};
 
 use super::authenticator::Authenticator;
-use super::{CallContext, Caller, Refusals, RevocableBody, rights};
+use super::{CallContext, Caller, Refusals, RevocableBody, bearer, rights};
 use crate::engine::State;
 use crate::raft::Clock;
 
@@ -69,7 +69,25 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if !request.uri().path().starts_with(rights::METRICS) {
+            return self.admit(request);
+        }
+        let answer: Self::Future = match self.gate.authenticator.check_bearer(request.headers()) {
+            Ok(()) => self.admit(request),
+            Err(status) => Box::pin(async move { Ok(status.into_http()) }),
+        };
+        Box::pin(async move { answer.await.map(bearer::with_http_status) })
+    }
+}
+
+impl<S> Gated<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>>,
+    S::Future: Send + 'static,
+    S::Error: 'static,
+{
+    fn admit(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
         let Gate { authenticator, refusals } = &self.gate;
         let judged = CallContext::new(authenticator, refusals, &request).and_then(|context| {
             match rights::allow(context.caller(), request.uri().path()) {

@@ -11,6 +11,7 @@
 //! calls of authenticated callers are audited (`refusals`).
 
 mod authenticator;
+mod bearer;
 mod call_context;
 mod caller;
 pub(crate) mod delegation;

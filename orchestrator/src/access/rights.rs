@@ -136,6 +136,15 @@ calls! {
         CopyOut              No  No  Yes Own No  No  LeaderStream;
         PortForward          No  No  Yes Own No  No  LeaderStream;
     }
+    "wherry.v1.Services" {
+        ChangeLifecycle      No  No  Yes Own No  No  Leader       ChangeLifecycleRequest  |r| One(&r.project);
+        Run                  No  No  Yes Own No  No  Leader       RunRequest              |r| service(r.service.as_ref());
+        GetContainer         No  No  Yes Own Own No  Leader       GetContainerRequest     |r| service(r.service.as_ref());
+    }
+    "wherry.v1.History" {
+        GetUsage             No  No  Yes Own Own No  Leader       GetUsageRequest         |r| Filter(&mut r.project);
+        GetPreviousLogs      No  No  Yes Own Own No  Leader       GetPreviousLogsRequest  |r| projects(&r.targets);
+    }
     "wherry.v1.AgentStreams" {
         Serve                No  Own No  No  No  No  LeaderStream;
     }
@@ -158,6 +167,19 @@ calls! {
     }
 }
 
+/// Paths below this are plain HTTP. The gate asks for a program's token there, in the place of a certificate.
+pub const METRICS: &str = "/metrics/";
+/// By prefix; the first that fits counts.
+const METRICS_ROWS: &[Row] = &[
+    page("/metrics/cluster", CallRoute::Leader),
+    page("/metrics/node/", CallRoute::Leader),
+    page(METRICS, CallRoute::Here),
+];
+
+const fn page(call: &'static str, route: CallRoute) -> Row {
+    Row { call, server: No, agent: No, admin: No, deployer: No, viewer: No, nobody: Yes, route }
+}
+
 fn service(key: Option<&v1::ServiceKey>) -> About<'_> {
     One(key.map_or("", |key| key.project.as_str()))
 }
@@ -169,8 +191,12 @@ fn project(spec: Option<&v1::ProjectSpec>) -> About<'_> {
 fn log_targets(request: &v1::LogsRequest) -> About<'_> {
     match request.targets.as_slice() {
         [] => service(request.service.as_ref()),
-        targets => Several(targets.iter().map(|target| target.project.as_str()).collect()),
+        targets => projects(targets),
     }
+}
+
+fn projects(targets: &[v1::LogTarget]) -> About<'_> {
+    Several(targets.iter().map(|target| target.project.as_str()).collect())
 }
 
 /// A question about a node names no project and is denied to restricted callers: nodes run tasks of all projects.
@@ -192,7 +218,7 @@ pub fn mismatches(descriptors: &[&[u8]]) -> Vec<String> {
 }
 
 fn row(call: &str) -> Option<&'static Row> {
-    TABLE.iter().find(|row| row.call == call)
+    TABLE.iter().find(|row| row.call == call).or_else(|| METRICS_ROWS.iter().find(|row| call.starts_with(row.call)))
 }
 
 pub fn route(call: &str) -> CallRoute {

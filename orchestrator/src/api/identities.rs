@@ -15,6 +15,8 @@ use crate::enrolment::draw;
 
 /// Maximum token lifetime: 30 days. A token is a short-lived bootstrap secret, not a permanent credential.
 const VALID_MAX_MS: u64 = 30 * 86_400_000;
+/// A program's token is its credential, and may last ten years.
+const PROGRAM_VALID_MAX_MS: u64 = 3_650 * 86_400_000;
 /// Maximum number of enrolments per token.
 const USES_MAX: u32 = 1_000;
 
@@ -33,7 +35,11 @@ impl Api {
         if !(1..=USES_MAX).contains(&request.uses) {
             return Err(refusal::wrong_field("uses", &format!("between 1 and {USES_MAX}"), "make several tokens"));
         }
-        if !(1..=VALID_MAX_MS).contains(&request.valid_ms) {
+        if kind == TokenKind::Program {
+            if !(1..=PROGRAM_VALID_MAX_MS).contains(&request.valid_ms) {
+                return Err(refusal::wrong_field("expires", "must be in the future, by at most 3650 days", ""));
+            }
+        } else if !(1..=VALID_MAX_MS).contains(&request.valid_ms) {
             let hint = "nodes and operators that joined keep their access after the token expires";
             return Err(refusal::wrong_field("expires", "must be in the future, by at most 30 days", hint));
         }
@@ -43,10 +49,17 @@ impl Api {
         let token = Token { id, hash, grant, uses: request.uses, used: 0, made, expires };
         self.change(call, None, Command::PutToken { token }).await?;
         let pin = self.authority.now()?.pin();
+        let authority = proto::identity::pem(self.authority.now()?.certificate());
         let token = JoinToken { kind, cluster, pin, id, secret }.reveal();
         let [operators, agents] = self.place.reached.clone();
-        let address = if kind == TokenKind::Operator { operators } else { agents };
-        Ok(v1::CreateTokenResponse { token, id: format!("{id:016x}"), expires_at_unix_ms: expires.0, address })
+        let address = if matches!(kind, TokenKind::Operator | TokenKind::Program) { operators } else { agents };
+        Ok(v1::CreateTokenResponse {
+            token,
+            id: format!("{id:016x}"),
+            expires_at_unix_ms: expires.0,
+            address,
+            authority,
+        })
     }
 
     pub(super) fn tokens(&self) -> v1::GetTokensResponse {
@@ -94,6 +107,14 @@ fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant)
         }
         "agent" => Ok((TokenKind::Agent, Grant::Agent)),
         "server" => Ok((TokenKind::Server, Grant::Server)),
+        "program" if !(request.role.is_empty() && request.project.is_empty() && request.uses == 1) => Err(wrong(
+            "kind",
+            "a program reads all metrics, any number of times: it has no role, project or uses".to_owned(),
+        )),
+        "program" => {
+            let name = if request.name.is_empty() { "program" } else { &request.name };
+            Ok((TokenKind::Program, Grant::Program { name: name.parse().map_err(|e| wrong("name", format!("{e}")))? }))
+        }
         "operator" => {
             let role: OperatorRole = request.role.parse().map_err(|e| wrong("role", format!("{e}")))?;
             let project = match request.project.as_str() {
@@ -110,7 +131,7 @@ fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant)
             let name = name.parse().map_err(|e| wrong("name", format!("{e}")))?;
             Ok((TokenKind::Operator, Grant::Operator { role, project, name }))
         }
-        other => Err(wrong("kind", format!("`{other}` is not agent, operator or server"))),
+        other => Err(wrong("kind", format!("`{other}` is not agent, operator, server or program"))),
     }
 }
 
@@ -118,6 +139,7 @@ fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant)
 fn words(grant: &Grant) -> [String; 4] {
     match grant {
         Grant::Agent | Grant::Node(_) => ["agent".to_owned(), String::new(), String::new(), String::new()],
+        Grant::Program { name } => ["program".to_owned(), String::new(), String::new(), name.to_string()],
         Grant::Server => ["server".to_owned(), String::new(), String::new(), String::new()],
         Grant::Operator { role, project, name } => [
             "operator".to_owned(),

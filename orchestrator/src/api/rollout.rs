@@ -57,7 +57,8 @@ fn releases(project: &Project, service: &Service) -> Vec<v1::Release> {
     let mut views = Vec::new();
     for release in &project.releases {
         let spec = release.spec.services.get(name);
-        if let Some(spec) = spec.filter(|spec| before != Some(*spec)) {
+        let is_restarted = matches!(&release.origin, Origin::Restarted { services } if services.contains(name));
+        if let Some(spec) = spec.filter(|spec| is_restarted || before != Some(*spec)) {
             views.push(release_view(project, service, release, spec));
         }
         before = spec;
@@ -92,6 +93,7 @@ fn release_view(project: &Project, service: &Service, release: &Release, spec: &
 fn origin_words(origin: &Origin) -> String {
     match origin {
         Origin::Applied => "applied".to_owned(),
+        Origin::Restarted { .. } => "restarted".to_owned(),
         Origin::Scaled { service, replicas } => format!("{service} scaled to {replicas}"),
         Origin::ServiceDeleted { service } => format!("{service} deleted"),
         Origin::Undone { service, to } => format!("{service} undone to release {to}"),

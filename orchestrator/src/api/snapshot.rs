@@ -52,7 +52,8 @@ pub(super) fn snapshot(
 }
 
 fn project_view(state: &State, views: &Views, project: &Project) -> v1::Project {
-    let services: Vec<_> = state.services_of(&project.name).map(|s| views.service(state, s, service_view)).collect();
+    let services: Vec<_> =
+        explain::project::own_services(state, &project.name).map(|s| views.service(state, s, service_view)).collect();
     v1::Project {
         name: project.name.to_string(),
         state: explain::project::in_a_word(project, services.iter().filter_map(|s| s.state())).to_string(),
@@ -73,6 +74,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         image: service.spec.container.image.clone(),
         replicas: SlotSet::of(state, service).count(),
         global: service.is_global(),
+        one_off: service.is_one_off(),
         ready: counts.ready,
         current: counts.current,
         generation: service.generation,

@@ -166,10 +166,13 @@ async fn to_operator(
 fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -> Result<Arc<Task>, Status> {
     let service = state.service(key).ok_or_else(|| Status::not_found(format!("service `{key}` does not exist")))?;
     let needs_process = !matches!(action, Action::CopyIn(_) | Action::CopyOut(_));
+    let awaits_attach = |task: &Task| {
+        service.is_one_off() && task.status.phase == Phase::Starting && matches!(action, Action::Attach(_))
+    };
     let is_usable = |task: &Task| {
         state.node(task.node).is_some_and(|node| node.is_up())
             && !task.status.container_id.is_empty()
-            && (task.status.phase == Phase::Running || !needs_process)
+            && (task.status.phase == Phase::Running || !needs_process || awaits_attach(task))
     };
     let tasks = state.tasks_of(key).filter(|task| slot.is_none_or(|slot| slot == task.slot.0));
     let best = tasks.max_by_key(|t| (is_usable(t), t.is_wanted(), t.status.is_ready(), Reverse(t.slot), t.id));

@@ -7,7 +7,7 @@
 //! # Caveats
 //! The commit index is persisted with the next write, so after a crash it may be behind, but never ahead.
 //!
-//! A corrupt log is refused, never repaired. An older release's sled log is migrated on open (see `earlier`).
+//! A corrupt log is refused, never repaired.
 
 mod storage;
 
@@ -27,7 +27,6 @@ use tokio::sync::watch;
 
 use super::codec;
 use super::data_dir::DirectoryLock;
-use super::earlier::{self, SledLog};
 use super::error::RaftError;
 use super::fault::{Fault, held};
 use super::meter::Meter;
@@ -92,7 +91,7 @@ struct Bounds {
 impl LogStore {
     /// Whether a log is there at all.
     pub(super) fn exists(dir: &Path) -> bool {
-        fs::metadata(dir.join(DATABASE_FILE)).is_ok_and(|file| file.len() > 0) || earlier::exists(dir)
+        fs::metadata(dir.join(DATABASE_FILE)).is_ok_and(|file| file.len() > 0)
     }
 
     /// Opens or creates the store and verifies every entry. Corruption is an error and is not repaired. Blocks.
@@ -147,7 +146,7 @@ impl LogStore {
     }
 }
 
-/// Atomically creates the database if it is missing: empty, or migrated from an older release's sled log.
+/// Atomically creates the database if it is missing.
 fn prepare(dir: &Path) -> Result<(), RaftError> {
     let path = dir.join(DATABASE_FILE);
     let unfinished = dir.join(format!("{DATABASE_FILE}{}", disk::UNFINISHED));
@@ -155,27 +154,16 @@ fn prepare(dir: &Path) -> Result<(), RaftError> {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(RaftError::io("remove", &unfinished)(e)),
         _ => {}
     }
-    let takes_over = earlier::exists(dir);
     if !path.exists() {
-        let earlier = if takes_over { earlier::read(dir)? } else { SledLog::default() };
         let make = || {
             let database = Database::create(&unfinished).map_err(io::Error::other)?;
-            write(&database, |tables| {
-                for (name, frame) in &earlier.records {
-                    tables.meta.insert(name.as_str(), frame.as_slice()).map_err(io::Error::other)?;
-                }
-                tables.append(&earlier.entries)
-            })?;
+            write(&database, |_| Ok(()))?;
             drop(database);
             File::open(&unfinished)?.sync_all()?;
             fs::rename(&unfinished, &path)?;
             disk::sync_dir(dir)
         };
         make().map_err(RaftError::io("make", &path))?;
-    }
-    if takes_over {
-        tracing::info!(dir = %dir.display(), "migrated the Raft log of an earlier release");
-        earlier::remove(dir).map_err(RaftError::io("clean", dir))?;
     }
     Ok(())
 }
@@ -391,23 +379,5 @@ impl LogStore {
             Ok(())
         })
         .unwrap();
-    }
-
-    /// Converts the log back to the sled format of older releases. Blocks.
-    pub(super) fn set_back(dir: &Path) {
-        let database = open_database(dir).unwrap();
-        let reading = database.begin_read().unwrap();
-        let (log, meta) = (reading.open_table(LOG).unwrap(), reading.open_table(META).unwrap());
-        let record = |found: Result<(redb::AccessGuard<'_, &str>, redb::AccessGuard<'_, &[u8]>), _>| {
-            found.map(|(name, frame)| (name.value().to_owned(), frame.value().to_vec()))
-        };
-        let records = meta.range::<&str>(..).unwrap().map(record).collect::<Result<_, redb::StorageError>>().unwrap();
-        let entry = |found: Result<(redb::AccessGuard<'_, u64>, redb::AccessGuard<'_, &[u8]>), _>| {
-            found.map(|(index, frame)| (index.value(), frame.value().to_vec()))
-        };
-        let entries = log.range::<u64>(..).unwrap().map(entry).collect::<Result<_, redb::StorageError>>().unwrap();
-        drop((log, meta, reading, database));
-        fs::remove_file(dir.join(DATABASE_FILE)).unwrap();
-        earlier::tests::write(dir, &SledLog { records, entries });
     }
 }

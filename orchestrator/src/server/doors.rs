@@ -7,7 +7,9 @@ use proto::v1::agent_streams_server::AgentStreamsServer;
 use proto::v1::agents_server::AgentsServer;
 use proto::v1::control_server::ControlServer;
 use proto::v1::enrolment_server::EnrolmentServer;
+use proto::v1::history_server::HistoryServer;
 use proto::v1::servers_server::ServersServer;
+use proto::v1::services_server::ServicesServer;
 use proto::v1::tasks_server::TasksServer;
 use rustls::ServerConfig as TlsConfig;
 use std::net::SocketAddr;
@@ -151,7 +153,10 @@ async fn api_routes(api: Api) -> Routes {
 
 fn with_api(routes: Routes, api: Api) -> Routes {
     let tasks = TasksServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
-    routes.add_service(tasks).add_service(control(api))
+    let services = ServicesServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
+    let history = HistoryServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
+    let routes = routes.add_service(crate::api::metrics::MetricsPages(api.clone()));
+    routes.add_service(services).add_service(history).add_service(tasks).add_service(control(api))
 }
 
 fn control(api: Api) -> ControlServer<Api> {

@@ -178,6 +178,9 @@ impl From<&HealthCheck> for v1::HealthCheck {
         let probe = match &c.probe {
             Probe::Exec { argv } => wire::Probe::Exec(v1::StringList { items: argv.clone() }),
             Probe::Http { port, path } => wire::Probe::Http(Http { port: (*port).into(), path: path.clone() }),
+            Probe::Grpc { port, service } => {
+                wire::Probe::Grpc(wire::Grpc { port: (*port).into(), service: service.clone() })
+            }
             Probe::Tcp { port } => wire::Probe::Tcp(Tcp { port: (*port).into() }),
         };
         v1::HealthCheck {
@@ -198,6 +201,7 @@ impl TryFrom<v1::HealthCheck> for HealthCheck {
         let probe = match w.probe {
             Some(wire::Probe::Exec(list)) => Probe::Exec { argv: list.items },
             Some(wire::Probe::Http(http)) => Probe::Http { port: port("http.port", http.port)?, path: http.path },
+            Some(wire::Probe::Grpc(grpc)) => Probe::Grpc { port: port("grpc.port", grpc.port)?, service: grpc.service },
             Some(wire::Probe::Tcp(tcp)) => Probe::Tcp { port: port("tcp.port", tcp.port)? },
             None => return Err(ConvertError::new("is missing").under("probe")),
         };

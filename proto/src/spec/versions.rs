@@ -25,6 +25,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.container.unset_environment", 10),
     ("services.*.depends_on.*.restart", 10),
     ("services.*.drain_fixed", 10),
+    ("services.*.health.check.probe.grpc", 10),
     ("services.*.links", 10),
     ("services.*.ports.among", 10),
     ("services.*.restart.unless_complete", 10),
@@ -81,6 +82,7 @@ mod tests {
             with(RestartPolicy::UnlessComplete {}, HealthSpec::FromImage),
             with(RestartPolicy::Always, check(exec)),
             with(RestartPolicy::Always, check(Probe::Tcp { port: 1 })),
+            with(RestartPolicy::Always, check(Probe::Grpc { port: 1, service: String::new() })),
         ]
     }
 

@@ -74,6 +74,11 @@ impl Laptop {
         assert!(said.exit == exit && said.err.contains(words), "{script}: {said:?}");
     }
 
+    #[track_caller]
+    pub fn json(&self, command: &str) -> serde_json::Value {
+        serde_json::from_str(&self.ok(&format!("{command} -o json"))).expect("JSON")
+    }
+
     /// Repeats a script until it succeeds.
     #[track_caller]
     pub fn until(&self, script: &str) -> String {

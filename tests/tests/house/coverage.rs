@@ -40,6 +40,8 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("ScaledDown", Reason::ScaledDown { replicas: BLANK as u32 }),
         ("Misplaced", Reason::Misplaced { because: "no node has slot 3".to_owned() }),
         ("ServiceRemoved", Reason::ServiceRemoved),
+        ("ServiceStopped", Reason::ServiceStopped),
+        ("OneOffExpired", Reason::OneOffExpired),
         ("ProjectDeleted", Reason::ProjectDeleted),
         ("NodeLost", Reason::NodeLost { node: NodeId(BLANK) }),
         ("NodeCameBack", Reason::NodeCameBack { node: NodeId(BLANK) }),

@@ -104,8 +104,8 @@ const FENCES: &[Fence] = &[
     Fence {
         name: &["sled"],
         within: "",
-        may: &["orchestrator/src/raft/earlier.rs"],
-        instead: "new data go into raft's log store; sled is only read, where a release of before left it",
+        may: &["agent/src/history/store.rs"],
+        instead: "sled does not survive power cuts: it holds only a node's history, which may be lost",
     },
     Fence {
         name: &["openraft"],

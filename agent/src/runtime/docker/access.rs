@@ -81,6 +81,7 @@ impl ContainerAccess for DockerRuntime {
             reader.take(4096).read_to_end(&mut body).await.ok()?;
             serde_json::from_slice::<serde_json::Value>(&body).ok()?["StatusCode"].as_i64()?.try_into().ok()
         };
+        self.shared.attached.send_if_modified(|attached| attached.insert(container.to_owned()));
         let output = match terminal {
             true => ReaderStream::new(reader).map_ok(ProcessOutput::Stdout).boxed(),
             false => hijack::frames(reader),
@@ -88,6 +89,10 @@ impl ContainerAccess for DockerRuntime {
         let control =
             ContainerControl { runtime: self.clone(), container: container.to_owned(), exit: exit.boxed().shared() };
         Ok(AttachedProcess { stdin: Box::new(writer), output, control: Box::new(control) })
+    }
+
+    async fn until_attached(&self, container: &str) {
+        let _ = self.shared.attached.subscribe().wait_for(|attached| attached.contains(container)).await;
     }
 
     async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError> {
@@ -185,5 +190,11 @@ impl ProcessControl for ContainerControl {
         // Only to be held up, like an exec's inspect, while Docker handles the exit.
         let _ = self.runtime.look_at(&self.container, self.runtime.deadlines().look).await;
         self.exit.clone().now_or_never().map(|code| code.ok_or_else(unknown)).transpose()
+    }
+}
+
+impl Drop for ContainerControl {
+    fn drop(&mut self) {
+        self.runtime.shared.attached.send_if_modified(|attached| attached.remove(&self.container));
     }
 }

@@ -1,4 +1,4 @@
-//! `healthcheck`, and `x-wherry.health` for HTTP and TCP checks, which Compose lacks. Called by `service`.
+//! `healthcheck`, and `x-wherry.health` for HTTP, TCP and gRPC checks, which Compose lacks. Called by `service`.
 
 use proto::spec::{HealthCheck, HealthSpec, Probe};
 
@@ -79,14 +79,15 @@ fn argv(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Option<Vec<String>>> 
 
 fn own_check(cx: &mut Context<'_>, field: &Field<'_>) -> Option<HealthSpec> {
     let mut keys = cx.map(field)?;
-    let (http, tcp) = (keys.take("http"), keys.take("tcp"));
+    let (http, tcp, grpc) = (keys.take("http"), keys.take("tcp"), keys.take("grpc"));
     let check = check(cx, &mut keys, Probe::Tcp { port: 0 });
-    keys.finish(cx, &[("exec", "write Compose's `healthcheck`"), ("grpc", "write `tcp`")]);
-    let probe = match (http, tcp) {
-        (Some(http), None) => http_probe(cx, &http)?,
-        (None, Some(tcp)) => tcp_probe(cx, &tcp)?,
+    keys.finish(cx, &[("exec", "write Compose's `healthcheck`")]);
+    let probe = match (http, tcp, grpc) {
+        (Some(http), None, None) => http_probe(cx, &http)?,
+        (None, None, Some(grpc)) => grpc_probe(cx, &grpc)?,
+        (None, Some(tcp), None) => tcp_probe(cx, &tcp)?,
         _ => {
-            let message = format!("`{}` needs either `http` or `tcp`", field.path);
+            let message = format!("`{}` needs one of `http`, `tcp` and `grpc`", field.path);
             cx.problem(field.at, message, "write `http: {port: 8080, path: /healthz}` or `tcp: {port: 8080}`");
             return None;
         }
@@ -121,6 +122,14 @@ fn tcp_probe(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Probe> {
     let port = port(cx, &mut keys, field);
     keys.finish(cx, &[]);
     Some(Probe::Tcp { port: port? })
+}
+
+fn grpc_probe(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Probe> {
+    let mut keys = cx.map(field)?;
+    let port = port(cx, &mut keys, field);
+    let service = keys.take("service").and_then(|service| cx.filled_text(&service).map(str::to_owned));
+    keys.finish(cx, &[]);
+    Some(Probe::Grpc { port: port?, service: service.unwrap_or_default() })
 }
 
 fn port(cx: &mut Context<'_>, keys: &mut Fields<'_>, around: &Field<'_>) -> Option<u16> {

@@ -42,8 +42,13 @@ fn of_worst(service: ServiceState) -> ServiceState {
 }
 
 fn worst<'a>(state: &'a State, project: &'a Project) -> Option<(Judgement<ServiceState>, &'a Service)> {
-    let judged = state.services_of(&project.name).map(|s| (judge_service(state, s), &**s));
+    let judged = own_services(state, &project.name).map(|s| (judge_service(state, s), &**s));
     judged.min_by_key(|(j, _)| j.state)
+}
+
+/// The services that a project is judged by. A failed `ctl run` does not degrade it.
+pub fn own_services<'a>(state: &'a State, name: &'a ProjectName) -> impl Iterator<Item = &'a std::sync::Arc<Service>> {
+    state.services_of(name).filter(|service| !service.is_one_off())
 }
 
 fn is_as_wanted(judged: &Judgement<ServiceState>) -> bool {
@@ -54,9 +59,9 @@ fn is_as_wanted(judged: &Judgement<ServiceState>) -> bool {
 pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation> {
     let project = state.project(name)?;
     let mut troubled: Vec<(Judgement<ServiceState>, &Service)> =
-        state.services_of(name).map(|s| (judge_service(state, s), &**s)).filter(|(j, _)| !is_as_wanted(j)).collect();
+        own_services(state, name).map(|s| (judge_service(state, s), &**s)).filter(|(j, _)| !is_as_wanted(j)).collect();
     troubled.sort_by_key(|(judged, _)| judged.state);
-    let all = state.services_of(name).count();
+    let all = own_services(state, name).count();
     let services = if all == 1 { "service" } else { "services" };
     let now = format!(
         "{name} is {}: {} of {all} {services} as asked; release {}, {} {}",
@@ -99,6 +104,7 @@ fn of_service(state: &State, judged: &Judgement<ServiceState>, service: &Service
 /// The operation that created the current release.
 fn origin(project: &Project) -> &'static str {
     match project.releases.last().map(|release| &release.origin) {
+        Some(Origin::Restarted { .. }) => "restarted",
         Some(Origin::Scaled { .. }) => "scaled",
         Some(Origin::ServiceDeleted { .. }) => "a service deleted",
         Some(Origin::Undone { .. }) => "undone",

@@ -45,6 +45,9 @@ fn silent_engine<'a>(state: &'a State, service: &Service, slot: Option<Slot>) ->
 }
 
 fn of_what_is_known(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Explanation {
+    if service.is_stopped() {
+        return super::stopped::why(state, service);
+    }
     if let Some(told) =
         super::rollout::why(state, service, wall).filter(|_| slot.is_none() && SlotSet::of(state, service).has_any())
     {

@@ -44,6 +44,8 @@ pub enum Grant {
     Agent,
     /// Act as the agent of this one node. Issued to an agent that connected over a server's unix socket.
     Node(NodeId),
+    /// Read the metrics. No identity has it: the token itself is shown with each request.
+    Program { name: OperatorName },
     /// Be a member of the control plane.
     Server,
     Operator {

@@ -55,6 +55,10 @@ pub enum Origin {
     ServiceDeleted {
         service: ServiceName,
     },
+    // Since version 10.
+    Restarted {
+        services: Vec<ServiceName>,
+    },
     /// An operator restored a service's spec from an earlier release.
     Undone {
         service: ServiceName,

@@ -13,7 +13,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use super::{Rollout, Task, is_default};
+use super::{Lifecycle, Rollout, Task, is_default};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,6 +34,8 @@ pub struct Service {
     pub rollout: Option<Rollout>,
     /// The service is being removed and waits for its tasks to stop.
     pub removing: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lifecycle: Lifecycle,
     pub created_at: Wall,
     /// The revision of the last change to the desired state.
     pub modified: Revision,
@@ -43,6 +45,19 @@ pub struct Service {
 }
 
 impl Service {
+    /// Whether its slots are kept filled and up to date.
+    pub fn is_active(&self) -> bool {
+        !self.removing && matches!(self.lifecycle, Lifecycle::Started | Lifecycle::OneOff { placed: false, .. })
+    }
+
+    pub fn is_stopped(&self) -> bool {
+        self.lifecycle == Lifecycle::Stopped
+    }
+
+    pub fn is_one_off(&self) -> bool {
+        matches!(self.lifecycle, Lifecycle::OneOff { .. })
+    }
+
     /// Whether it has one task on each eligible node instead of a number of replicas.
     pub fn is_global(&self) -> bool {
         self.spec.mode == ServiceMode::Global

@@ -4,6 +4,7 @@
 
 mod dependencies;
 mod draft;
+mod lifecycle;
 mod liveness;
 mod misplaced;
 mod reap;
@@ -35,6 +36,7 @@ pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
     dependencies::pass(&mut draft);
     rollout::pass(&mut draft, now);
     replicas::pass(&mut draft);
+    lifecycle::pass(&mut draft, now);
     removal::pass(&mut draft);
     reap::pass(&mut draft, now);
     draft.finish()
@@ -42,9 +44,10 @@ pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
 
 /// The next time at which `reconcile` could return a different plan for the same State, if any.
 pub fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> {
+    let one_off = lifecycle::next_deadline(state, now);
     let lease = liveness::next_deadline(state, leases, now);
     let rollout = rollout::next_deadline(state, now);
     let reap = reap::next_deadline(state, now);
     let address = state.nodes().filter_map(|n| address_free_at(state, n, now)).min();
-    [lease, rollout, reap, address].into_iter().flatten().min()
+    [lease, rollout, reap, one_off, address].into_iter().flatten().min()
 }

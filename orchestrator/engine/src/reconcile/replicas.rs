@@ -16,7 +16,7 @@ use crate::reason::Reason;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let state = draft.state;
-    for service in state.services().filter(|s| !s.removing) {
+    for service in state.services().filter(|s| s.is_active()) {
         if draft.turning.contains(&service.key.project) {
             continue;
         }

@@ -48,7 +48,7 @@ pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
 
 /// Whether the service has an unfinished rollout. Otherwise it has no outdated tasks.
 fn is_of_interest(service: &Service) -> bool {
-    !service.removing && service.rollout.as_ref().is_some_and(|r| !r.is_done())
+    service.is_active() && service.rollout.as_ref().is_some_and(|r| !r.is_done())
 }
 
 // --- Failures ---

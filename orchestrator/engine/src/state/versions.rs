@@ -24,6 +24,10 @@ pub const NETWORK_CONDITIONS: u32 = 10;
 pub const WIREGUARD: u32 = 10;
 /// Changing a service's reservations replaces its tasks.
 pub(crate) const RESERVATIONS: u32 = 10;
+/// Services can be stopped, started, restarted and run once.
+pub(crate) const LIFECYCLE: u32 = 10;
+/// Programs have tokens.
+pub(crate) const PROGRAM_TOKENS: u32 = 10;
 /// Releases pin their images.
 pub const IMAGES: u32 = 10;
 /// The version that gives a node a suffix if its name is taken.

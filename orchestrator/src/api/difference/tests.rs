@@ -19,6 +19,7 @@ fn service(spec: ServiceSpec) -> Service {
         gates: BTreeMap::new(),
         rollout: None,
         removing: false,
+        lifecycle: Default::default(),
         created_at: Wall(0),
         modified: Revision(1),
     }

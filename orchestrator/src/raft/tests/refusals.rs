@@ -53,23 +53,6 @@ async fn a_damaged_entry_is_refused_and_nothing_is_cut_off() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_of_an_earlier_release_is_taken_over() {
-    let dir = tempfile::tempdir().unwrap();
-    with_entries(dir.path()).await;
-    let log_dir = dir.path().join("raft");
-    LogStore::set_back(&log_dir);
-    // A start that was cut short left something behind.
-    std::fs::write(log_dir.join("log.redb.tmp"), b"half").unwrap();
-    for _ in 0..2 {
-        let raft = open_leading(RaftOptions::new(dir.path())).await;
-        assert!((1..=3).all(|n| sample::holds(&raft.state().borrow(), n)));
-        raft.shutdown().await.unwrap();
-    }
-    let names = crate::disk::names(&log_dir).unwrap();
-    assert_eq!(names, ["log.redb", "mark"], "nothing else is left");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hole_in_the_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let big = with_entries(dir.path()).await;

@@ -96,11 +96,19 @@ fn what(command: &Command) -> Option<What> {
         }
         Command::DeleteService { service: key } => service("DeleteService", key, String::new()),
         Command::ScaleService { service: key, replicas } => service("ScaleService", key, format!("to {replicas}")),
+        Command::ChangeLifecycle { project: name, services, action } => {
+            project("ChangeLifecycle", name, action.describe(services))
+        }
+        Command::Run { service: key, name, options } => {
+            let program = options.entrypoint.iter().flatten().chain(&options.command).next();
+            service("Run", key, format!("{} as {name}", program.map_or("its command", String::as_str)))
+        }
         Command::SteerRollout { service: key, how } => service("SteerRollout", key, steered(*how)),
         Command::PutToken { token } => {
             let detail = match &token.grant {
                 Grant::Agent => "agent".to_owned(),
                 Grant::Node(node) => format!("agent of node {node}"),
+                Grant::Program { name } => format!("program {name}"),
                 Grant::Server => "server".to_owned(),
                 Grant::Operator { role, project, name } => match project {
                     Some(project) => format!("operator {name}, {} of {project}", role.as_str()),

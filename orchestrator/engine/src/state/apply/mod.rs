@@ -12,9 +12,11 @@ mod image;
 mod image_tests;
 #[cfg(test)]
 mod label_tests;
+mod lifecycle;
 mod node;
 #[cfg(test)]
 mod node_tests;
+mod one_off;
 mod plan;
 mod project;
 mod rollout;
@@ -100,6 +102,8 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::DeleteProject { project, volumes } => project::delete(state, project, *volumes),
         Command::DeleteService { service } => project::delete_service(state, service),
         Command::ScaleService { service, replicas } => project::scale(state, service, *replicas),
+        Command::ChangeLifecycle { project, services, action } => lifecycle::change(state, project, services, *action),
+        Command::Run { service, name, options } => one_off::run(state, service, name, options),
         Command::SteerRollout { service, how } => rollout::steer(state, service, *how),
         // Unreachable: handled before the version check above.
         Command::RaiseVersion { .. } => done(state, false),

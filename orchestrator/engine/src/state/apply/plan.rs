@@ -84,6 +84,9 @@ fn create_task(
     if service.removing {
         return Err("its service is being removed");
     }
+    if !service.is_active() {
+        return Err("its service is stopped, or has had its one task");
+    }
     if service.is_global() && slot_of(&host) != slot {
         return Err("the slot is another node's");
     }
@@ -118,6 +121,7 @@ fn create_task(
     state.insert_task(Task { desired, succeeds, ..task });
     state.record(subject, "task-created", text);
     rollout::slot_placed(state, key, slot);
+    super::one_off::mark_placed(state, &service);
     Ok(())
 }
 
@@ -234,7 +238,9 @@ fn forget_service(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resul
     if state.tasks_of(key).next().is_some() {
         return Err("it has tasks");
     }
-    state.services.remove(key).ok_or("it is gone already")?;
+    if state.services.remove(key).ok_or("it is gone already")?.is_one_off() {
+        super::one_off::remove_volumes(state, key);
+    }
     state.record(key.to_string(), "service-removed", reason.to_string());
     Ok(())
 }

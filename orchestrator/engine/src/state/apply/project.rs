@@ -6,7 +6,7 @@ use proto::spec::{ProjectSpec, ServiceSpec, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{State, done, image, rollout_start};
+use super::{State, done, image, lifecycle, one_off, rollout_start};
 use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
 use crate::model::{Deletion, Origin, Project, Release, Service, StopFirst, Volume};
@@ -21,9 +21,18 @@ pub(super) fn put(state: &mut State, spec: &ProjectSpec, expected: Option<u64>, 
     if let Some(refusal) = refuse_put(present.as_deref(), spec, expected) {
         return Outcome::Rejected(refusal);
     }
+    if let Some(taken) =
+        state.services_of(&spec.name).find(|s| s.is_one_off() && spec.services.contains_key(&s.key.service))
+    {
+        return one_off::refuse(&taken.key);
+    }
+    let is_named = |service: &&Arc<Service>| service.is_stopped() && spec.services.contains_key(&service.key.service);
+    let stopped = state.services_of(&spec.name).filter(is_named).map(|service| service.key.service.clone()).collect();
     let (mut spec, notices) = with_kept_services(present.as_deref(), spec, prune);
     image::keep(state, present.as_deref(), &mut spec);
-    put_whole(state, present.as_deref(), Made { spec, origin: Origin::Applied, notices })
+    let name = spec.name.clone();
+    let outcome = put_whole(state, present.as_deref(), Made { spec, origin: Origin::Applied, notices });
+    lifecycle::start_too(state, &name, stopped, outcome)
 }
 
 /// The inputs for a new release.
@@ -41,13 +50,14 @@ pub(super) fn put_whole(state: &mut State, present: Option<&Project>, made: Made
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
     let before = state.clone();
-    let services = put_services(state, &spec, next_release(present));
+    let restarted = if let Origin::Restarted { services } = &origin { services.as_slice() } else { &[] };
+    let services = put_services(state, &spec, next_release(present), restarted);
     give_addresses(state, &spec);
     notices.extend(networks::notices(&before, state, &spec.name));
     notices.extend(stopping_first(state, &spec, &services));
     notices.extend(starting_empty(state, &spec));
     let name = spec.name.clone();
-    let unchanged = present.is_some_and(|p| **p.spec() == spec);
+    let unchanged = restarted.is_empty() && present.is_some_and(|p| **p.spec() == spec);
     if !unchanged {
         let noted = state.projects.get(&name).cloned();
         put_release(state, noted.as_deref(), spec, origin);
@@ -142,19 +152,25 @@ fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool
     (whole, notices)
 }
 
-fn put_services(state: &mut State, spec: &ProjectSpec, release: u64) -> Vec<(ServiceName, ServiceChange)> {
+fn put_services(
+    state: &mut State,
+    spec: &ProjectSpec,
+    release: u64,
+    restarted: &[ServiceName],
+) -> Vec<(ServiceName, ServiceChange)> {
     let mut changes = BTreeMap::new();
     for (name, wanted) in in_order(spec) {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
         let is_replaced = |other: &ServiceName| changes.get(other) == Some(&ServiceChange::Replaced);
-        let restarts = wanted.depends_on.iter().any(|(other, how)| how.restart && is_replaced(other));
+        let restarts =
+            restarted.contains(name) || wanted.depends_on.iter().any(|(other, how)| how.restart && is_replaced(other));
         let change = put_service(state, key, wanted, spec, Cause { release, restarts });
         changes.insert(name.clone(), change);
     }
     let surplus: Vec<Arc<Service>> =
         state.services_of(&spec.name).filter(|s| !spec.services.contains_key(&s.key.service)).cloned().collect();
     for service in surplus {
-        if !service.removing {
+        if !service.removing && !service.is_one_off() {
             changes.insert(service.key.service.clone(), ServiceChange::Removed);
             mark_removing(state, &service);
         }
@@ -189,7 +205,7 @@ fn in_order(spec: &ProjectSpec) -> Vec<(&ServiceName, &ServiceSpec)> {
 #[derive(Clone, Copy)]
 struct Cause {
     release: u64,
-    /// A `restart: true` dependency is being replaced, so this service must be too.
+    /// An operator restarts it, or a `restart: true` dependency is being replaced.
     restarts: bool,
 }
 
@@ -232,6 +248,7 @@ fn put_service(
         gates,
         rollout,
         removing: false,
+        lifecycle: present.as_ref().map(|p| p.lifecycle).unwrap_or_default(),
         created_at: present.as_ref().map_or(state.wall, |p| p.created_at),
         modified: state.revision,
         key: key.clone(),
@@ -342,6 +359,9 @@ pub(super) fn delete_service(state: &mut State, key: &ServiceKey) -> Outcome {
         }]));
     }
     mark_removing(state, &service);
+    if service.is_one_off() {
+        return done(state, true);
+    }
     let mut spec = (**project.spec()).clone();
     spec.services.remove(&key.service);
     put_release(state, Some(&project), spec, Origin::ServiceDeleted { service: key.service.clone() });
@@ -353,6 +373,9 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     let Some((project, service)) = present(state, key).filter(|(_, s)| !s.removing) else {
         return Outcome::Rejected(Rejection::NoService(key.clone()));
     };
+    if let Some(refusal) = lifecycle::refuse_change(&service) {
+        return refusal;
+    }
     if replicas > REPLICAS_MAX {
         return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
             field: format!("services.{}.deploy.replicas", key.service),
@@ -379,7 +402,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
-    put_services(state, &spec, next_release(Some(&project)));
+    put_services(state, &spec, next_release(Some(&project)), &[]);
     rescale(state, key, &service, replicas);
     let origin = Origin::Scaled { service: key.service.clone(), replicas };
     put_release(state, Some(&project), spec, origin);

@@ -235,6 +235,9 @@ pub(super) fn steer(state: &mut State, key: &ServiceKey, how: Steer) -> Outcome 
     let Some((project, service)) = project::present(state, key).filter(|(_, s)| !s.removing) else {
         return Outcome::Rejected(Rejection::NoService(key.clone()));
     };
+    if let Some(refusal) = super::lifecycle::refuse_change(&service) {
+        return refusal;
+    }
     match how {
         Steer::Undo { to } => undo(state, &project, &service, to),
         Steer::Pause => pause_by_hand(state, &service),

@@ -1,0 +1,50 @@
+//! What this node remembers: resource usage of the last day, and the last output of removed containers.
+//!
+//! Nothing depends on it. It is bounded by size, and begins anew if it cannot be read.
+
+mod kernel;
+mod logs;
+mod store;
+mod usage;
+
+use proto::v1;
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use store::HistoryStore;
+pub use usage::Sampler;
+
+/// The default keeps nothing, for nodes whose containers are simulated.
+#[derive(Debug, Clone, Default)]
+pub struct NodeHistory {
+    store: Option<Arc<Mutex<HistoryStore>>>,
+    /// The samples of the last minutes, closer together than those on disk.
+    recent: Arc<Mutex<VecDeque<(u64, v1::GetUsageResponse)>>>,
+}
+
+impl NodeHistory {
+    pub fn of(data_dir: &Path) -> NodeHistory {
+        NodeHistory {
+            store: Some(Arc::new(Mutex::new(HistoryStore::new(data_dir.join("history"))))),
+            ..NodeHistory::default()
+        }
+    }
+
+    /// Starts `work` on a blocking thread at once. The error reads on from "node NAME".
+    fn with_store<T: Send + 'static, W: FnOnce(&mut HistoryStore) -> std::io::Result<T> + Send + 'static>(
+        &self,
+        work: W,
+    ) -> impl Future<Output = Result<T, String>> + use<T, W> {
+        let store = self.store.clone();
+        let done = tokio::task::spawn_blocking(move || {
+            let store = store.ok_or("keeps no history")?;
+            let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+            work(&mut store).map_err(|error| {
+                store.discard(&error);
+                format!("has lost its history: {error}")
+            })
+        });
+        async { done.await.unwrap_or_else(|error| Err(format!("cannot read its history: {error}"))) }
+    }
+}

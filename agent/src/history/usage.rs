@@ -1,0 +1,124 @@
+//! Samples the usage of the node and its tasks, and answers with series of samples.
+
+use prost::Message;
+use proto::assignment::AssignmentSet;
+use proto::peer::now_ms;
+use proto::v1;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::store::RecordKind;
+use super::{NodeHistory, kernel};
+use crate::worker::View;
+
+const SAMPLE_EVERY: Duration = Duration::from_secs(15);
+/// One sample a minute goes to disk.
+const STORE_EVERY: u64 = 4;
+/// Earlier samples in an answer, and samples in memory.
+const SAMPLES: u64 = 20;
+const RATE_OVER: Duration = Duration::from_secs(1);
+
+/// The node and each running task, with one sample each.
+type Frame = v1::GetUsageResponse;
+
+#[derive(Debug, Clone)]
+pub struct Sampler {
+    pub history: NodeHistory,
+    pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
+    pub views: watch::Receiver<View>,
+}
+
+impl Sampler {
+    pub async fn run(self) {
+        for round in 1.. {
+            let (at_ms, frame) = (now_ms(), self.sample().await);
+            if round % STORE_EVERY == 0 {
+                let bytes = frame.encode_to_vec();
+                let _ = self.history.with_store(move |store| store.put(RecordKind::Usage, at_ms, 0, bytes)).await;
+            }
+            {
+                let mut recent = self.history.recent.lock().unwrap_or_else(PoisonError::into_inner);
+                recent.truncate(SAMPLES as usize - 1);
+                recent.push_front((at_ms, frame));
+            }
+            sleep(SAMPLE_EVERY).await;
+        }
+    }
+
+    pub async fn usage(&self, request: &v1::GetUsageRequest) -> v1::GetUsageResponse {
+        if self.history.store.is_none() {
+            return Frame::default();
+        }
+        let (mut frames, mut problems) = self.earlier(request.span_ms).await;
+        if request.rate {
+            frames.push(self.sample().await);
+            sleep(RATE_OVER).await;
+        }
+        let mut now = self.sample().await;
+        now.series.iter_mut().for_each(|series| series.running = true);
+        problems.append(&mut now.problems);
+        let is_wanted = |key: &v1::ServiceKey| {
+            !request.nodes_only && (request.project.is_empty() || request.project == key.project)
+        };
+        let mut joined: BTreeMap<u64, v1::UsageSeries> = BTreeMap::new();
+        for mut series in frames.into_iter().chain([now]).flat_map(|frame| frame.series) {
+            if series.service.as_ref().is_none_or(is_wanted) {
+                series.samples.splice(..0, joined.remove(&series.task).unwrap_or_default().samples);
+                joined.insert(series.task, series);
+            }
+        }
+        v1::GetUsageResponse { series: joined.into_values().collect(), problems }
+    }
+
+    /// The first frame from each of `SAMPLES` moments on, and what is missing.
+    async fn earlier(&self, span_ms: u64) -> (Vec<Frame>, Vec<String>) {
+        let span_ms = span_ms.min(86_400_000);
+        let from = now_ms().saturating_sub(span_ms);
+        let moments = move || (0..SAMPLES).map(move |step| from + span_ms * step / SAMPLES);
+        let (mut frames, mut problem) = (BTreeMap::new(), None);
+        if Duration::from_millis(span_ms) > SAMPLE_EVERY * SAMPLES as u32 {
+            let stored = self.history.with_store(move |store| {
+                let mut frames = BTreeMap::new();
+                for moment in moments() {
+                    if let Some((at_ms, bytes)) = store.since(RecordKind::Usage, moment)?.next().transpose()? {
+                        frames.insert(at_ms, Frame::decode(&bytes[..])?);
+                    }
+                }
+                Ok((frames, store.loss_since(from)))
+            });
+            (frames, problem) = stored.await.unwrap_or_else(|problem| (BTreeMap::new(), Some(problem)));
+        }
+        let recent = self.history.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        frames.extend(recent.iter().filter(|(at_ms, _)| *at_ms >= from).cloned());
+        let chosen: Vec<u64> = moments().filter_map(|moment| Some(*frames.range(moment..).next()?.0)).collect();
+        (chosen.iter().filter_map(|at_ms| frames.remove(at_ms)).collect(), Vec::from_iter(problem))
+    }
+
+    async fn sample(&self) -> Frame {
+        let (set, view) = (self.sets.borrow().clone(), self.views.borrow().clone());
+        tokio::task::spawn_blocking(move || frame(set.as_deref(), &view)).await.unwrap_or_default()
+    }
+}
+
+fn frame(set: Option<&AssignmentSet>, view: &View) -> Frame {
+    let root = Path::new("/");
+    let series = |sample| v1::UsageSeries {
+        samples: vec![v1::UsageSample { at_unix_ms: now_ms(), ..sample }],
+        ..Default::default()
+    };
+    let tasks = view.pids.iter().flatten().filter_map(|(id, pid)| {
+        let task = set?.tasks.get(id)?;
+        let sample = kernel::of_container(root, *pid, &view.containers.get(id)?.0, task.own_address().is_some())?;
+        let sample = v1::UsageSample { memory_limit_bytes: task.container.limits.memory_bytes.unwrap_or(0), ..sample };
+        Some(v1::UsageSeries { service: Some((&task.service).into()), slot: task.slot.0, task: id.0, ..series(sample) })
+    });
+    let problem = view.pids.is_none().then(|| "cannot ask its Docker Engine which containers run".to_owned());
+    Frame {
+        series: kernel::of_node(root).map(series).into_iter().chain(tasks).collect(),
+        problems: Vec::from_iter(problem),
+    }
+}

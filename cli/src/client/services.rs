@@ -1,0 +1,62 @@
+//! The calls of the gRPC services `Services` and `History`.
+
+use proto::v1;
+use proto::v1::history_client::HistoryClient;
+use proto::v1::services_client::ServicesClient;
+use tonic::transport::Channel;
+
+use super::{CallError, Client};
+
+/// Room for the samples of 50 000 tasks.
+const USAGE_MAX_BYTES: usize = 64 << 20;
+
+impl Client {
+    pub async fn change_lifecycle(
+        &self,
+        project: &str,
+        services: Vec<String>,
+        action: v1::LifecycleAction,
+    ) -> Result<v1::ApplyProjectResponse, CallError> {
+        let request = v1::ChangeLifecycleRequest {
+            request: self.next_id(),
+            project: project.to_owned(),
+            services,
+            action: action.into(),
+        };
+        let this = self.clone();
+        self.change("changing the services", request, async move |_, r| this.services().change_lifecycle(r).await).await
+    }
+
+    pub async fn run(&self, request: v1::RunRequest) -> Result<v1::ChangeResponse, CallError> {
+        let (request, this) = (v1::RunRequest { request: self.next_id(), ..request }, self.clone());
+        self.change("creating the container", request, async move |_, r| this.services().run(r).await).await
+    }
+
+    pub async fn container(&self, service: v1::ServiceKey) -> Result<v1::GetContainerResponse, CallError> {
+        let (request, this) = (v1::GetContainerRequest { service: Some(service) }, self.clone());
+        self.read("reading the container's settings", request, async move |_, r| this.services().get_container(r).await)
+            .await
+    }
+
+    pub async fn usage(&self, request: v1::GetUsageRequest) -> Result<v1::GetUsageResponse, CallError> {
+        let this = self.clone();
+        self.read("reading resource usage", request, async move |_, r| this.node_history().get_usage(r).await).await
+    }
+
+    pub async fn previous_logs(
+        &self,
+        request: v1::GetPreviousLogsRequest,
+    ) -> Result<v1::GetPreviousLogsResponse, CallError> {
+        let this = self.clone();
+        self.read("reading previous logs", request, async move |_, r| this.node_history().get_previous_logs(r).await)
+            .await
+    }
+
+    fn services(&self) -> ServicesClient<Channel> {
+        ServicesClient::new(self.transport.channel())
+    }
+
+    fn node_history(&self) -> HistoryClient<Channel> {
+        HistoryClient::new(self.transport.channel()).max_decoding_message_size(USAGE_MAX_BYTES)
+    }
+}

@@ -1,0 +1,66 @@
+//! `ctl stop`, `ctl start` and `ctl restart`, of services or whole projects.
+
+use std::collections::BTreeMap;
+
+use proto::states::ServiceChange;
+use proto::v1::{self, LifecycleAction};
+
+use super::readiness::WaitGoal;
+use super::wait::{self, WaitOutcome};
+use crate::args::LifecycleArgs;
+use crate::exit::{Exit, Failure};
+use crate::manifest_loader;
+use crate::session::Session;
+
+pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleAction) -> Result<Exit, Failure> {
+    let scope = manifest_loader::scope(session, &args.scope);
+    if args.names.is_empty() && scope.project().is_none() {
+        return Err(Failure::usage("no service is named, and no Compose file here names a project")
+            .hint("name a service or a project; `ctl ps` lists them"));
+    }
+    let client = session.client().await?;
+    let snapshot = client.snapshot("", 0).await?;
+    let mut goals = Vec::new();
+    for (project, names) in by_project(super::logs::targets(&args.names, &scope, &snapshot)?)? {
+        let answer = client.change_lifecycle(&project, names.clone(), action).await?;
+        session.terminal.server_notes(&answer.notices);
+        let release = (action == LifecycleAction::Restart).then_some(answer.release);
+        let stops = action == LifecycleAction::Stop;
+        let mut goal = WaitGoal { project, revision: answer.revision, release, stops, ..WaitGoal::default() };
+        for service in snapshot.services.iter().filter(|service| !service.one_off) {
+            let Some(key) = service.key.as_ref().filter(|key| key.project == goal.project) else { continue };
+            let word = match answer.services.iter().find(|s| s.service == key.service).and_then(|s| s.change()) {
+                Some(ServiceChange::Replaced) => "restarts",
+                Some(ServiceChange::Updated) if stops => "stops",
+                Some(ServiceChange::Updated) => "starts",
+                _ if !names.is_empty() && !names.contains(&key.service) => continue,
+                _ if stops => "is stopped already",
+                _ => "is not stopped",
+            };
+            session.terminal.line(&format!("{} {word}", crate::name::full(key)))?;
+            goal.services.insert(key.service.clone(), service.replicas);
+        }
+        goals.push(goal);
+    }
+    for goal in goals.into_iter().filter(|_| !args.waiting.no_wait) {
+        let (what, revision) = (format!("project {}", goal.project), goal.revision);
+        match wait::until(&mut session.terminal, &client, goal, args.waiting.timeout).await? {
+            WaitOutcome::Done(snapshot) => wait::say_killed(&mut session.terminal, &snapshot, revision),
+            other => return wait::conclude(session, other, args.waiting.timeout, &what),
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// The named services of each project; none if the whole project is named.
+fn by_project(targets: Vec<v1::LogTarget>) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    let mut projects: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for v1::LogTarget { project, service, slot } in targets {
+        if let Some(slot) = slot {
+            return Err(Failure::usage(format!("`{service}.{slot}` is one slot; name the whole service")));
+        }
+        projects.entry(project).or_default().push(service);
+    }
+    projects.values_mut().filter(|names| names.iter().any(String::is_empty)).for_each(Vec::clear);
+    Ok(projects)
+}

@@ -1,0 +1,92 @@
+//! `ctl stop`, `start` and `restart`. Only a restart makes a release.
+
+use proto::id::{ProjectName, ServiceKey, ServiceName};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::project::{Made, put_whole};
+use super::{State, one_off};
+use crate::model::{Lifecycle, LifecycleAction, Origin, Service};
+use crate::outcome::{FieldProblem, Outcome, Rejection, ServiceChange};
+
+type Names = BTreeSet<ServiceName>;
+
+pub(super) fn change(state: &mut State, name: &ProjectName, services: &Names, action: LifecycleAction) -> Outcome {
+    let project = match state.projects.get(name).cloned() {
+        None => return Outcome::Rejected(Rejection::NoProject(name.clone())),
+        Some(project) if project.deletion.is_some() => return Outcome::Rejected(Rejection::Deleting(name.clone())),
+        Some(project) => project,
+    };
+    let known = &project.spec().services;
+    if let Some(unknown) = services.iter().find(|service| !known.contains_key(*service)) {
+        let key = key(name, unknown);
+        let is_one_off = state.service(&key).is_some_and(|service| service.is_one_off());
+        return if is_one_off { one_off::refuse(&key) } else { Outcome::Rejected(Rejection::NoService(key)) };
+    }
+    let named: Names = if services.is_empty() { known.keys().cloned().collect() } else { services.clone() };
+    let (revision, release) = (state.revision, project.release);
+    let unchanged = Outcome::Project { revision, release, changed: false, services: Vec::new(), notices: Vec::new() };
+    match action {
+        LifecycleAction::Stop => switch(state, name, &named, Lifecycle::Stopped, unchanged),
+        LifecycleAction::Start => start_too(state, name, named, unchanged),
+        LifecycleAction::Restart => {
+            let origin = Origin::Restarted { services: named.iter().cloned().collect() };
+            let made = Made { spec: (**project.spec()).clone(), origin, notices: Vec::new() };
+            let outcome = put_whole(state, Some(&project), made);
+            start_too(state, name, named, outcome)
+        }
+    }
+}
+
+/// Starts the stopped ones among `names` and their dependencies, unless `outcome` is a refusal, and adds them to it.
+pub(super) fn start_too(state: &mut State, project: &ProjectName, mut names: Names, outcome: Outcome) -> Outcome {
+    let mut left: Vec<ServiceName> = names.iter().cloned().collect();
+    while let Some(name) = left.pop() {
+        let needed = state.service(&key(project, &name)).into_iter().flat_map(|s| s.spec.depends_on.keys());
+        left.extend(needed.filter(|needed| names.insert((*needed).clone())).cloned());
+    }
+    names.retain(|name| state.service(&key(project, name)).is_some_and(|service| service.is_stopped()));
+    switch(state, project, &names, Lifecycle::Started, outcome)
+}
+
+fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle, mut outcome: Outcome) -> Outcome {
+    let Outcome::Project { changed, services, .. } = &mut outcome else { return outcome };
+    for name in names {
+        let key = key(project, name);
+        let Some(service) = state.services.get_mut(&key).filter(|service| service.lifecycle != to) else { continue };
+        let service = Arc::make_mut(service);
+        (service.lifecycle, service.modified, *changed) = (to, state.revision, true);
+        if to == Lifecycle::Started {
+            // Services that start together do so in the order of `depends_on`.
+            service.gates.retain(|dependency, _| !names.contains(dependency));
+        }
+        let kind = if to == Lifecycle::Stopped { "service-stopped" } else { "service-started" };
+        state.record(key.to_string(), kind, String::new());
+        match services.iter_mut().find(|(listed, _)| listed == name) {
+            Some((_, change @ ServiceChange::Unchanged)) => *change = ServiceChange::Updated,
+            Some(_) => {}
+            None => services.push((name.clone(), ServiceChange::Updated)),
+        }
+    }
+    outcome
+}
+
+/// The refusal of scaling or undoing a service on which that would have no effect.
+pub(super) fn refuse_change(service: &Service) -> Option<Outcome> {
+    match service.lifecycle {
+        Lifecycle::Started => None,
+        Lifecycle::Stopped => {
+            Some(refused(&service.key, "it is stopped", format!("run `ctl start {}` first", service.key)))
+        }
+        Lifecycle::OneOff { .. } => Some(one_off::refuse(&service.key)),
+    }
+}
+
+pub(super) fn refused(key: &ServiceKey, message: &str, hint: String) -> Outcome {
+    let problem = FieldProblem { field: format!("services.{}", key.service), message: message.to_owned(), hint };
+    Outcome::Rejected(Rejection::Inadmissible(vec![problem]))
+}
+
+fn key(project: &ProjectName, service: &ServiceName) -> ServiceKey {
+    ServiceKey { project: project.clone(), service: service.clone() }
+}

@@ -1,0 +1,117 @@
+//! `ctl run`: a one-off service, copied from another. Being a service gives it placement, networks, secrets and logs.
+
+use proto::id::{ServiceKey, ServiceName};
+use proto::label::AWAITS_ATTACH;
+use proto::spec::{ContainerSpec, EndpointMode, HealthSpec, Hooks, RestartPolicy, ServiceSpec};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::lifecycle::refused;
+use super::{State, done, project};
+use crate::model::service::whole_hash;
+use crate::model::{Lifecycle, RunOptions, Service, Volume};
+use crate::outcome::{Outcome, Rejection};
+
+/// In one project. Each holds an address of its node until it is removed.
+const ONE_OFFS_MAX: usize = 100;
+
+pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, options: &RunOptions) -> Outcome {
+    let Some((_, original)) = project::present(state, of).filter(|(_, service)| !service.removing) else {
+        return Outcome::Rejected(Rejection::NoService(of.clone()));
+    };
+    let key = ServiceKey { project: of.project.clone(), service: name.clone() };
+    if original.is_one_off() {
+        return refuse(of);
+    }
+    // A rollback may bring back a service of an earlier release.
+    let mut releases = state.project(&of.project).into_iter().flat_map(|project| &project.releases);
+    if state.service(&key).is_some() || releases.any(|release| release.spec.services.contains_key(name)) {
+        return refused(&key, "the name is taken", "choose another".to_owned());
+    }
+    if state.services_of(&of.project).filter(|service| service.is_one_off()).count() >= ONE_OFFS_MAX {
+        let hint = "remove some with `ctl delete service`, and use `ctl run --rm`".to_owned();
+        return refused(of, &format!("the project has {ONE_OFFS_MAX} one-off containers already"), hint);
+    }
+    let spec = spec(&original.spec, options);
+    let service = Service {
+        key: key.clone(),
+        uid: state.uid(),
+        spec_hash: whole_hash(&spec, &original.volumes),
+        spec: Arc::new(spec),
+        volumes: original.volumes.clone(),
+        generation: 1,
+        gates: BTreeMap::new(),
+        rollout: None,
+        removing: false,
+        lifecycle: Lifecycle::OneOff { placed: false, keep_ms: options.keep_ms },
+        created_at: state.wall,
+        modified: state.revision,
+        address: None,
+    };
+    state.record(key.to_string(), "service-created", format!("runs once, like {}", of.service));
+    state.services.insert(key, Arc::new(service));
+    done(state, true)
+}
+
+/// Leaves out all that would bring it the original's clients: ports, aliases, addresses.
+fn spec(original: &ServiceSpec, options: &RunOptions) -> ServiceSpec {
+    let mut connectivity = original.connectivity.clone();
+    if let Some(connectivity) = &mut connectivity {
+        connectivity.endpoint_mode = EndpointMode::Dnsrr;
+        connectivity.networks.values_mut().for_each(|network| network.ipv4_address = None);
+    }
+    ServiceSpec {
+        container: Arc::new(container((*original.container).clone(), options.clone())),
+        replicas: 1,
+        restart: RestartPolicy::No,
+        health: HealthSpec::Disabled,
+        reservations: original.reservations,
+        placement: original.placement.clone(),
+        networks: original.networks.clone(),
+        links: original.links.clone(),
+        connectivity,
+        ..ServiceSpec::default()
+    }
+}
+
+fn container(mut original: ContainerSpec, options: RunOptions) -> ContainerSpec {
+    original.unset_environment.retain(|name| !options.environment.contains_key(name));
+    original.environment.extend(options.environment);
+    original.labels.extend(options.attach.then(|| (AWAITS_ATTACH.to_owned(), String::new())));
+    let keeps_command = options.command.is_empty() && options.entrypoint.is_none();
+    ContainerSpec {
+        command: if keeps_command { original.command } else { Some(options.command) },
+        entrypoint: options.entrypoint.or(original.entrypoint),
+        user: options.user.or(original.user),
+        working_dir: options.working_dir.or(original.working_dir),
+        tty: options.terminal,
+        stdin_open: options.stdin,
+        hostname: None,
+        container_name: None,
+        mac_address: None,
+        hooks: Hooks::default(),
+        ..original
+    }
+}
+
+pub(super) fn refuse(key: &ServiceKey) -> Outcome {
+    refused(key, "it is a one-off container of `ctl run`", format!("`ctl delete service {key}` ends and removes it"))
+}
+
+pub(super) fn mark_placed(state: &mut State, service: &Service) {
+    if let Lifecycle::OneOff { keep_ms, .. } = service.lifecycle {
+        let lifecycle = Lifecycle::OneOff { placed: true, keep_ms };
+        state
+            .services
+            .insert(service.key.clone(), Arc::new(Service { lifecycle, modified: state.revision, ..service.clone() }));
+    }
+}
+
+/// Its anonymous volumes have no next task to be kept for.
+pub(super) fn remove_volumes(state: &mut State, key: &ServiceKey) {
+    let own = state.volumes().filter(|volume| volume.key.slot().is_some_and(|(service, ..)| service == *key));
+    for volume in own.cloned().collect::<Vec<_>>() {
+        let volume = Volume { removing: true, modified: state.revision, ..(*volume).clone() };
+        state.volumes.insert(volume.key.clone(), Arc::new(volume));
+    }
+}

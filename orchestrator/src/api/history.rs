@@ -1,0 +1,83 @@
+//! The gRPC service `History`: asks all nodes and joins their answers.
+
+use futures_util::{Stream, StreamExt, stream};
+use proto::streams::{Action, Output};
+use proto::v1;
+use proto::v1::history_server::History;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Request, Response};
+
+use super::{Answer, Api};
+use crate::access::admit;
+use crate::engine::model::Node;
+use crate::switchboard::streams::StreamError;
+
+const NODES_AT_ONCE: usize = 64;
+const ANSWER_WITHIN: Duration = Duration::from_secs(6);
+
+#[tonic::async_trait]
+impl History for Api {
+    async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Answer<v1::GetUsageResponse> {
+        let (mut answers, mut all) = (self.ask_nodes(Action::Usage(admit(request)?)), v1::GetUsageResponse::default());
+        while let Some((node, answer)) = answers.next().await {
+            let problems = match answer {
+                Ok(Output::Usage(usage)) => {
+                    let named = |series| v1::UsageSeries { node: node.info.id.to_string(), ..series };
+                    all.series.extend(usage.series.into_iter().map(named));
+                    usage.problems
+                }
+                other => Vec::from_iter(other.err()),
+            };
+            all.problems.extend(problems.iter().map(|problem| format!("node {} {problem}", node.info.hostname)));
+        }
+        Ok(Response::new(all))
+    }
+
+    async fn get_previous_logs(
+        &self,
+        request: Request<v1::GetPreviousLogsRequest>,
+    ) -> Answer<v1::GetPreviousLogsResponse> {
+        let (request, mut all) = (admit(request)?, v1::GetPreviousLogsResponse::default());
+        let mut answers = self.ask_nodes(Action::PreviousLogs(request.clone()));
+        while let Some((node, answer)) = answers.next().await {
+            let problems = match answer {
+                Ok(Output::PreviousLogs(found)) => {
+                    all.cut |= found.cut;
+                    found.logs.into_iter().for_each(|log| all.offer(&request, log));
+                    found.problems
+                }
+                other => Vec::from_iter(other.err()),
+            };
+            all.problems.extend(problems.iter().map(|problem| format!("node {} {problem}", node.info.hostname)));
+        }
+        Ok(Response::new(all))
+    }
+}
+
+impl Api {
+    fn ask_nodes(&self, action: Action) -> impl Stream<Item = (Arc<Node>, Result<Output, String>)> + Unpin {
+        let nodes: Vec<Arc<Node>> = self.present().nodes().cloned().collect();
+        let ask = move |node: Arc<Node>| {
+            let action = action.clone();
+            async move { (node.clone(), self.ask_node(&node, action).await) }
+        };
+        stream::iter(nodes).map(ask).buffer_unordered(NODES_AT_ONCE).boxed()
+    }
+
+    /// The error reads on from "node NAME".
+    pub(super) async fn ask_node(&self, node: &Node, action: Action) -> Result<Output, String> {
+        if !node.is_up() {
+            return Err("is down".to_owned());
+        }
+        let ask = async {
+            let open = v1::StreamOpen { action: Some(action), ..v1::StreamOpen::default() };
+            let mut stream = self.switchboard.open_stream(node.info.id, open).await?;
+            stream.output.message().await.ok().flatten().and_then(|message| message.output).ok_or(StreamError::Silent)
+        };
+        match tokio::time::timeout(ANSWER_WITHIN, ask).await.unwrap_or(Err(StreamError::Silent)) {
+            Ok(Output::End(end)) => Err(format!("cannot answer: {}", end.problem)),
+            answer => answer.map_err(|error| error.to_string()),
+        }
+    }
+}

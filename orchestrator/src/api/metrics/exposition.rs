@@ -1,0 +1,105 @@
+//! The cluster and its containers in Prometheus' text format. Containers have cAdvisor's names. Pure.
+
+use proto::id::TaskId;
+use proto::states::{NodeState, ServiceState};
+use proto::v1::{self, UsageSample};
+use std::fmt::Write;
+
+use crate::engine::State;
+use crate::engine::model::Node;
+
+/// A name, its help text, and how to read its value.
+type Family<T> = (&'static str, &'static str, fn(&T) -> f64);
+
+#[rustfmt::skip]
+const OF_CONTAINERS: &[Family<UsageSample>] = &[
+    ("container_cpu_usage_seconds_total", "CPU time used.", |s| s.cpu_us as f64 / 1e6),
+    ("container_memory_usage_bytes", "Memory with all cache.", |s| s.memory_bytes as f64 + s.inactive_file_bytes as f64),
+    ("container_memory_working_set_bytes", "Memory without inactive cache.", |s| s.memory_bytes as f64),
+    ("container_memory_cache", "Page cache in bytes.", |s| s.cache_bytes as f64),
+    ("container_spec_memory_limit_bytes", "The memory limit; 0 if there is none.", |s| s.memory_limit_bytes as f64),
+    ("container_network_receive_bytes_total", "Bytes received.", |s| s.received_bytes as f64),
+    ("container_network_transmit_bytes_total", "Bytes sent.", |s| s.sent_bytes as f64),
+    ("container_fs_reads_bytes_total", "Bytes read from disks.", |s| s.read_bytes as f64),
+    ("container_fs_writes_bytes_total", "Bytes written to disks.", |s| s.written_bytes as f64),
+    ("container_last_seen", "When it was measured, in seconds since 1970.", |s| s.at_unix_ms as f64 / 1e3),
+];
+const OF_HOSTS: &[Family<UsageSample>] = &[
+    ("wherry_node_cpu_usage_seconds_total", "CPU time used by the whole host.", |s| s.cpu_us as f64 / 1e6),
+    ("wherry_node_memory_used_bytes", "Memory of the host that is not available.", |s| s.memory_bytes as f64),
+    ("machine_memory_bytes", "Memory of the host.", |s| s.memory_limit_bytes as f64),
+];
+const OF_CAPACITY: &[Family<Node>] = &[("machine_cpu_cores", "Cores of the host.", |n| n.info.cpu_millis as f64 / 1e3)];
+const OF_SERVICES: &[Family<v1::Service>] = &[
+    ("wherry_service_replicas_desired", "Tasks that should run; 0 if it is stopped or complete.", |s| {
+        match s.state() {
+            Some(ServiceState::Stopped | ServiceState::Stopping | ServiceState::Complete | ServiceState::Deleting) => {
+                0.0
+            }
+            _ => s.replicas.into(),
+        }
+    }),
+    ("wherry_service_replicas_ready", "Tasks that are ready.", |s| s.ready.into()),
+    ("wherry_service_replicas_updated", "Tasks with the present spec.", |s| s.current.into()),
+];
+const OF_TASKS: &[Family<v1::TaskStatus>] =
+    &[("wherry_task_restarts_total", "Restarts in place.", |s| s.restarts_told().into())];
+const OF_NODES: &[Family<v1::Node>] = &[
+    ("wherry_node_up", "1 while its agent answers.", |n| (n.state() != Some(NodeState::Down)).into()),
+    ("wherry_node_cpu_reserved_cores", "Reserved by tasks.", |n| {
+        n.reserved.unwrap_or_default().cpu_millis as f64 / 1e3
+    }),
+    ("wherry_node_memory_reserved_bytes", "Reserved by tasks.", |n| n.reserved.unwrap_or_default().memory_bytes as f64),
+];
+
+pub(super) fn cluster(snapshot: &v1::Snapshot) -> String {
+    let of = |key: &v1::ServiceKey| labels(&[("project", &key.project), ("service", &key.service)]);
+    let services = snapshot.services.iter().filter(|s| !s.one_off).filter_map(|s| Some((of(s.key.as_ref()?), s)));
+    let tasks = snapshot.tasks.iter().filter_map(|task| {
+        let own = labels(&[("slot", &task.slot.to_string()), ("id", &TaskId(task.id).to_string())]);
+        Some((format!("{},{own}", of(task.service.as_ref()?)), task.status.as_ref()?))
+    });
+    let nodes =
+        snapshot.nodes.iter().filter_map(|node| Some((labels(&[("node", &node.info.as_ref()?.hostname)]), node)));
+    render(OF_SERVICES, services) + &render(OF_TASKS, tasks) + &render(OF_NODES, nodes)
+}
+
+pub(super) fn node(state: &State, node: &Node, series: &[v1::UsageSeries]) -> String {
+    let containers = series.iter().filter(|series| series.service.is_some()).filter_map(|series| {
+        let task = state.task(TaskId(series.task)).filter(|task| task.node == node.info.id)?;
+        let name = task
+            .container
+            .container_name
+            .clone()
+            .unwrap_or_else(|| proto::label::container_name(&task.service, task.slot));
+        let labels = labels(&[
+            ("id", &task.id.to_string()),
+            ("name", &name),
+            ("image", &task.container.image),
+            ("container_label_com_docker_compose_project", task.service.project.as_str()),
+            ("container_label_com_docker_compose_service", task.service.service.as_str()),
+        ]);
+        Some((labels, series.samples.last()?))
+    });
+    let own = || labels(&[("node", &node.info.hostname)]);
+    let host =
+        series.iter().find(|series| series.service.is_none()).and_then(|series| Some((own(), series.samples.last()?)));
+    render(OF_CONTAINERS, containers) + &render(OF_HOSTS, host) + &render(OF_CAPACITY, [(own(), node)])
+}
+
+fn render<'a, T: 'a>(families: &[Family<T>], items: impl IntoIterator<Item = (String, &'a T)>) -> String {
+    let (items, mut text) = (Vec::from_iter(items), String::new());
+    for (name, help, value) in families {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+        for (labels, item) in &items {
+            let _ = writeln!(text, "{name}{{{labels}}} {}", value(item));
+        }
+    }
+    text
+}
+
+fn labels(pairs: &[(&str, &str)]) -> String {
+    let escaped = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+    pairs.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect::<Vec<_>>().join(",")
+}

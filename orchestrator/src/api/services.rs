@@ -1,0 +1,92 @@
+//! The gRPC service `Services`: stop, start, restart, run once, and what a container is made of.
+
+use proto::convert::{parsed, required};
+use proto::id::ServiceKey;
+use proto::identity::OperatorRole;
+use proto::spec::{BlobKind, ContainerSpec, MountSource};
+use proto::v1;
+use proto::v1::services_server::Services;
+use std::collections::BTreeMap;
+use tonic::{Request, Response, Status};
+
+use super::changes::{applied, changed, invalid};
+use super::{Answer, Api};
+use crate::access::{Caller, admit_change};
+use crate::engine::Command;
+use crate::engine::model::{LifecycleAction, RunOptions};
+
+/// How long a one-off container stays after its exit.
+const KEEP_MS: u64 = 3_600_000;
+/// The same with `--rm`, if ctl is not there to remove it.
+const KEEP_BRIEFLY_MS: u64 = 60_000;
+
+#[tonic::async_trait]
+impl Services for Api {
+    async fn change_lifecycle(&self, request: Request<v1::ChangeLifecycleRequest>) -> Answer<v1::ApplyProjectResponse> {
+        let (call, request) = admit_change(request)?;
+        let action = match request.action() {
+            v1::LifecycleAction::Stop => LifecycleAction::Stop,
+            v1::LifecycleAction::Start => LifecycleAction::Start,
+            v1::LifecycleAction::Restart => LifecycleAction::Restart,
+            v1::LifecycleAction::Unspecified => return Err(Status::invalid_argument("action: missing")),
+        };
+        let project = parsed("project", &request.project).map_err(invalid)?;
+        let services = request.services.iter().map(|name| parsed("services", name)).collect::<Result<_, _>>();
+        let command = Command::ChangeLifecycle { project, services: services.map_err(invalid)?, action };
+        applied(self.change(&call, request.request, command).await?).map(Response::new)
+    }
+
+    async fn run(&self, request: Request<v1::RunRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        let process = request.process.unwrap_or_default();
+        let options = Box::new(RunOptions {
+            command: process.command,
+            entrypoint: request.entrypoint.map(|list| list.items),
+            environment: process.environment,
+            user: process.user,
+            working_dir: process.working_dir,
+            terminal: process.terminal.is_some(),
+            stdin: process.stdin,
+            attach: request.attach,
+            keep_ms: if request.remove { KEEP_BRIEFLY_MS } else { KEEP_MS },
+        });
+        let service = required("service", request.service).map_err(invalid)?;
+        let command = Command::Run { service, name: parsed("name", &request.name).map_err(invalid)?, options };
+        changed(&self.change(&call, request.request, command).await?).map(Response::new)
+    }
+
+    async fn get_container(&self, request: Request<v1::GetContainerRequest>) -> Answer<v1::GetContainerResponse> {
+        let (call, request) = admit_change(request)?;
+        let key: ServiceKey = required("service", request.service).map_err(invalid)?;
+        let spec = self.present().service(&key).map(|service| service.spec.container.clone());
+        let spec = spec.ok_or_else(|| Status::not_found(format!("service `{key}` does not exist")))?;
+        let is_viewer = matches!(call.caller(), Caller::Operator { role: OperatorRole::Viewer, .. });
+        let (mut entrypoint, mut command) =
+            (spec.entrypoint.clone().unwrap_or_default(), spec.command.clone().unwrap_or_default());
+        for word in entrypoint.iter_mut().chain(&mut command).filter(|_| is_viewer) {
+            "(hidden)".clone_into(word);
+        }
+        let (environment, user) = (spec.environment.keys().cloned().collect(), spec.user.clone().unwrap_or_default());
+        Ok(Response::new(v1::GetContainerResponse { entrypoint, command, environment, mounts: mounts(&spec), user }))
+    }
+}
+
+fn mounts(spec: &ContainerSpec) -> BTreeMap<String, String> {
+    let mounts = spec.mounts.iter().map(|mount| {
+        let source = match &mount.source {
+            MountSource::Volume { name, .. } => format!("volume {name}"),
+            MountSource::Anonymous => "a volume without a name".to_owned(),
+            MountSource::Bind { path, .. } => format!("{path} of the host"),
+            MountSource::Image { reference, .. } => format!("image {reference}"),
+            MountSource::Tmpfs { .. } => "tmpfs".to_owned(),
+        };
+        (mount.target.clone(), if mount.read_only { source + ", read-only" } else { source })
+    });
+    let files = spec.files.iter().map(|file| {
+        (
+            file.target.clone(),
+            format!("{} {}", if file.kind == BlobKind::Secret { "secret" } else { "config" }, file.name),
+        )
+    });
+    mounts.chain(files).chain(spec.tmpfs.keys().map(|path| (path.clone(), "tmpfs".to_owned()))).collect()
+}
