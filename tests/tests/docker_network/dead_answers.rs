@@ -133,9 +133,9 @@ fn a_dead_task_leaves_the_answers_of_every_node() {
     let rounds = amount("WHERRY_FAULTS", 1);
     for _ in 0..rounds {
         scale(2);
+        // The listener stays, so that the exit has to be noticed, and not a failed check.
         let kill = |victim: &mut Replica| {
             kill_process(Pid::from_raw(victim.pid).expect("not 0"), Signal::KILL).expect("it runs");
-            victim.listener = None;
         };
         let pid = measure("killed", 0, &kill).pid;
         let pid = measure("unhealthy", pid, &|victim| victim.listener = None).pid;
