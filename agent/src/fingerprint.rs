@@ -48,6 +48,7 @@ pub fn fingerprint(
 /// The features of Docker and of this agent, as advertised to the scheduler.
 fn features(engine: Option<&EngineInfo>) -> BTreeSet<String> {
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
+    features.insert(proto::node::FEATURE_FENCE.to_owned());
     features.extend([FEATURE_PREPARE, FEATURE_OVERLAY].map(str::to_owned));
     features
 }

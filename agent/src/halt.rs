@@ -23,17 +23,22 @@ const KILLED: i32 = 137;
 /// Removes the node's containers, network, task files and tmpfs. Keeps named volumes and the agent's persistent state.
 /// The agent must not be running.
 pub async fn teardown(config: &Config) -> Result<(), AgentError> {
-    let ledger = Ledger::open(&config.data_dir)?;
+    teardown_at(&config.data_dir, &config.docker).await
+}
+
+/// `teardown`, for callers that know only the directory and the engine.
+pub async fn teardown_at(data_dir: &std::path::Path, docker: &str) -> Result<(), AgentError> {
+    let ledger = Ledger::open(data_dir)?;
     if let Some(set) = ledger.assignments()?.whole() {
-        let runtime: Arc<dyn ContainerRuntime> = Arc::new(DockerRuntime::new(&config.docker));
+        let runtime: Arc<dyn ContainerRuntime> = Arc::new(DockerRuntime::new(docker));
         stop_all(Arc::clone(&runtime), &set, true).await?;
         // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.
-        let dir = DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane)?;
+        let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
         dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
         runtime.remove_network(&marks(&set)).await?;
-        garbage_collection::clear_nameless(&OwnImages::of(&config.data_dir), &*runtime).await;
+        garbage_collection::clear_nameless(&OwnImages::of(data_dir), &*runtime).await;
     }
-    Ok(files::teardown(&config.data_dir)?)
+    Ok(files::teardown(data_dir)?)
 }
 
 /// Stops, and optionally removes, all of the node's containers. A failure to stop one does not block the others.

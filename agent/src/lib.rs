@@ -7,11 +7,13 @@ pub mod clock;
 mod config;
 pub mod dataplane;
 pub mod dns;
+pub mod fence;
 pub mod files;
 pub mod fingerprint;
 mod halt;
 pub mod history;
 pub mod hooks;
+mod host_checks;
 pub mod identity;
 pub mod images;
 pub mod ledger;
@@ -31,7 +33,7 @@ pub mod watchdog;
 pub mod worker;
 
 pub use config::{AgentError, Config};
-pub use halt::teardown;
+pub use halt::{teardown, teardown_at};
 pub use node::{run, run_on};
 
 pub use agent_engine as engine;

@@ -15,9 +15,11 @@ use crate::config::{AgentError, Config};
 use crate::dataplane::gate::NetworkGate;
 use crate::dataplane::protocol::DataplaneDir;
 use crate::dataplane::{client, containers, key_rotation, planner, server};
+use crate::fence::Fence;
 use crate::files::Files;
 use crate::halt::stop_all;
 use crate::history::{NodeHistory, Sampler};
+use crate::host_checks;
 use crate::identity;
 use crate::images::{self, garbage_collection::OwnImages};
 use crate::ledger::Ledger;
@@ -66,6 +68,7 @@ async fn run_with(
 ) -> Result<(), AgentError> {
     let ledger = Arc::new(Ledger::open(&config.data_dir)?);
     let node = ledger.node_id()?;
+    let _fence = Fence::of(&config.data_dir).watch();
     let set = ledger.assignments()?.whole().map(Arc::new);
     let table = ledger.endpoints()?.whole().unwrap_or_default();
     let memory = ledger.restore_memory(set.as_deref(), table.highest_incarnation(node), clock)?;
@@ -89,6 +92,7 @@ async fn run_with(
     let (plans, plans_seen) = watch::channel(None);
     let (status, status_seen) = watch::channel(None);
     let (firewall_problem, firewall_problem_seen) = watch::channel(String::new());
+    let (host_problems, host_problems_seen) = watch::channel(Default::default());
     let (conditions, conditions_seen) = watch::channel(NodeConditions::default());
     let (deregistrations, deregistrations_seen) = watch::channel(None);
     let (advertised, advertised_seen) = watch::channel(config.advertised);
@@ -109,12 +113,13 @@ async fn run_with(
         rooms.spawn(until(stop.clone(), containers::set_up(sets(), views(), status_seen.clone(), interfaces)));
         rooms.spawn(until(stop.clone(), containers::watch_clients(sets(), views(), connections.clone())));
         rooms.spawn(until(stop.clone(), self_test::run(plans_seen, firewall_problem)));
+        rooms.spawn(until(stop.clone(), host_checks::run(Arc::clone(&runtime), Arc::clone(&ledger), host_problems)));
     } else {
         rooms.spawn(server::serve(plans_seen, status, None, Sockets::default(), stop.clone()));
     }
     rooms.spawn(until(
         stop.clone(),
-        node_conditions::keep(views(), status_seen.clone(), firewall_problem_seen, conditions),
+        node_conditions::keep(views(), status_seen.clone(), firewall_problem_seen, host_problems_seen, conditions),
     ));
     let own = OwnImages::of(&config.data_dir);
     rooms.spawn(images::garbage_collection::keep(own, Arc::clone(&runtime), link.clone(), node, stop.clone()));

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use crate::dataplane::protocol::DataplaneStatus;
+use crate::fence::{self, Fence};
 use crate::fingerprint::{Advertised, address_towards, fingerprint};
 use crate::identity;
 use crate::ledger::Ledger;
@@ -66,6 +67,8 @@ pub enum SessionError {
         /// The version of the server's state that shows the removal.
         at: (Epoch, Revision),
     },
+    #[error("the cluster refuses this node: {cause}")]
+    Refused { cause: String },
     #[error("the session ended: {cause}")]
     Ended { cause: String },
 }
@@ -124,6 +127,7 @@ impl Session {
             }
             match &ended {
                 SessionError::Removed { cause, at } => self.dismiss(intake, cause, *at),
+                SessionError::Refused { .. } => tracing::error!(remedy = self.join_again(), "{ended}"),
                 _ => tracing::info!(error = %ended, "no connection to a server; containers keep running"),
             }
             tokio::select! {
@@ -198,7 +202,7 @@ impl Session {
     /// Instructions for the operator on how a removed node can rejoin.
     fn join_again(&self) -> String {
         match &self.link {
-            Link::Remote(_) => "start this agent again with a fresh join token: `ctl token create agent`".to_owned(),
+            Link::Remote(_) => "join again with a fresh join token: `ctl token create agent`".to_owned(),
             Link::Unix(_) | Link::Host(_) => {
                 let dir = self.ledger.dir().display();
                 format!("stop this agent, remove {dir}, and start it again: it joins as a new node")
@@ -227,6 +231,9 @@ fn refused(status: &Status, otherwise: impl FnOnce(String) -> SessionError) -> S
     let at = said.and_then(|(epoch, revision)| Some((Epoch(epoch.parse().ok()?), Revision(revision.parse().ok()?))));
     match at {
         Some(at) => SessionError::Removed { cause: status.message().to_owned(), at },
+        None if status.code() == tonic::Code::Unauthenticated => {
+            SessionError::Refused { cause: explain_status(status) }
+        }
         None => otherwise(explain_status(status)),
     }
 }
@@ -333,6 +340,11 @@ impl<'a> Connection<'a> {
     }
 
     async fn beat(&mut self) -> bool {
+        if self.session.servers.len() > 1 && self.pace.should_fail_over(self.now()) {
+            self.session.link.pass_over();
+            return false;
+        }
+        self.renew_leases();
         match self.pace.beat(self.now()) {
             Beat::Leave => return false,
             Beat::PutBack => self.session.reporter.lock().put_back(),
@@ -346,6 +358,14 @@ impl<'a> Connection<'a> {
         let assignment_revision = self.session.accepted.borrow().as_ref().map_or(0, |set| set.revision.0);
         let beat = v1::Heartbeat { number: self.heartbeats, endpoint_revision, assignment_revision };
         self.send(v1::agent_message::Message::Heartbeat(beat)).await
+    }
+
+    fn renew_leases(&self) {
+        let is_fenced = self.intake.newest().is_some_and(|set| set.tasks.values().any(|task| task.fenced));
+        if let Some(uptime_ms) = is_fenced.then(fence::uptime_ms).flatten() {
+            // If the queue is full, the next heartbeat asks again.
+            let _ = self.out.try_send(message(v1::agent_message::Message::RenewLeases(v1::RenewLeases { uptime_ms })));
+        }
     }
 
     /// Sends the fingerprint again if Docker or the host's address has changed since the hello.
@@ -406,6 +426,7 @@ impl<'a> Connection<'a> {
             Some(Message::OpenStream(open)) => _ = self.session.streams.send(StreamRequest::Open(open.stream)),
             Some(Message::CloseStream(close)) => _ = self.session.streams.send(StreamRequest::Close(close.stream)),
             Some(Message::Servers(known)) => self.learn(known.addresses),
+            Some(Message::Leases(leases)) => Fence::of(self.session.ledger.dir()).renew(leases.until_uptime_ms),
             Some(Message::JoinOffer(offer)) => {
                 if let Link::Host(host) = &self.session.link {
                     host.offered(offer);
@@ -418,7 +439,10 @@ impl<'a> Connection<'a> {
     /// Validates an assignment set and queues it for writing. It takes effect once persisted.
     fn take_set(&self, set: AssignmentSet) {
         match acceptable(&set, self.session.node, self.intake.newest().as_deref()) {
-            Ok(()) => self.intake.take(set),
+            Ok(()) => {
+                self.intake.take(set);
+                self.renew_leases();
+            }
             Err(reason) => tracing::warn!(reason, revision = set.revision.0, "rejected an assignment set"),
         }
     }

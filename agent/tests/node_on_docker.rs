@@ -127,6 +127,7 @@ fn set(node: NodeId, image: &str) -> AssignmentSet {
         drain_max_ms: 0,
         slot_volumes: BTreeMap::new(),
         ready_within_ms: 120_000,
+        fenced: false,
         depends_on: Default::default(),
     };
     let (subnet, gateway) = ("10.233.77.0".parse().unwrap(), "10.233.77.1".parse().unwrap());

@@ -5,6 +5,7 @@
 mod access;
 mod dev;
 mod host;
+mod maintenance;
 mod manifest;
 mod options;
 mod query;
@@ -20,6 +21,7 @@ use crate::name::kind::NameKind;
 pub use access::*;
 pub use dev::*;
 pub use host::*;
+pub use maintenance::*;
 pub use manifest::*;
 pub use options::*;
 pub use query::*;
@@ -115,11 +117,15 @@ pub enum Command {
     Token(TokenArgs),
     /// List and revoke operators
     Operator(OperatorArgs),
-    /// Label a node for placement, revoke its certificate, or take it out
+    /// Drain, label, revoke or remove a node
     Node(NodeArgs),
+    /// Spread tasks evenly over the nodes, without an outage
+    Rebalance(RebalanceArgs),
+    /// List, copy, give up and remove volumes
+    Volume(VolumeArgs),
     /// Choose which servers vote, or remove one
     Server(ServerArgs),
-    /// Make this host the first of a cluster, or the next; rotate its key
+    /// Make, join or leave a cluster; change its settings or its key
     #[command(name = "cluster")]
     Hosts(ClusterArgs),
     /// Add, choose, list and remove clusters on other hosts

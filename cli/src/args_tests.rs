@@ -121,6 +121,8 @@ fn only_what_works_is_listed() {
         "token",
         "operator",
         "node",
+        "rebalance",
+        "volume",
         "server",
         "cluster",
         "context",

@@ -24,6 +24,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use crate::context::Contexts;
 
 mod error;
+mod hosts;
 mod images;
 pub mod logs;
 mod services;
@@ -80,7 +81,9 @@ impl Client {
         client.read_deadline = patient;
         // Until it has reached Docker, a node has not said what it allows and can do.
         let knows_engine = |n: &v1::Node| n.info.as_ref().is_some_and(|info| !info.engine_version.is_empty());
-        if snapshot.nodes.iter().any(|n| n.state() == Some(NodeState::Ready) && knows_engine(n)) {
+        if snapshot.nodes.iter().any(|n| {
+            matches!(n.state(), Some(NodeState::Ready | NodeState::Draining | NodeState::Drained)) && knows_engine(n)
+        }) {
             return Ok(client);
         }
         let reason = snapshot.nodes.iter().map(|n| n.reason.clone()).find(|r| !r.is_empty());
@@ -204,7 +207,12 @@ impl Client {
     pub async fn snapshot(&self, project: &str, events: u32) -> Result<v1::Snapshot, CallError> {
         let request = v1::GetSnapshotRequest { project: project.to_owned(), events };
         let call = async |mut c: ControlClient<Channel>, r| c.get_snapshot(r).await;
-        let snapshot = self.read("reading the cluster's state", request, call).await?;
+        let snapshot = match self.read("reading the cluster's state", request, call).await {
+            Err(error @ CallError::Deadline { .. }) => {
+                return Err(Box::pin(self.missing_servers()).await.unwrap_or(error));
+            }
+            answer => answer?,
+        };
         self.learn(&snapshot);
         Ok(snapshot)
     }

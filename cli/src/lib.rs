@@ -129,13 +129,20 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ServerCommand::Remove(one) => command::server::remove(session, &one.server).await,
         },
         Command::Node(args) => match &args.command {
+            NodeCommand::Drain(drain) => command::drain::run(session, drain).await,
+            NodeCommand::Activate(names) => command::drain::activate(session, &names.nodes).await,
+            NodeCommand::ConfirmLost(names) => command::node::confirm_lost(session, &names.nodes).await,
             NodeCommand::Label(label) => command::node::label(session, label).await,
             NodeCommand::Revoke(revoke) => command::node::revoke(session, &revoke.node).await,
             NodeCommand::Remove(remove) => command::node::remove(session, remove).await,
         },
+        Command::Rebalance(args) => command::drain::rebalance(session, args).await,
+        Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
         Command::Hosts(args) => match &args.command {
             ClusterCommand::Init(init) => Box::pin(command::cluster::init(session, init)).await,
             ClusterCommand::Join(join) => Box::pin(command::cluster::join(session, join)).await,
+            ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
+            ClusterCommand::Settings(settings) => command::cluster::settings(session, settings).await,
             ClusterCommand::RotateKey(rotate) => command::rotate_key::run(session, rotate).await,
         },
         Command::Context(args) => match &args.command {

@@ -18,3 +18,10 @@ pub fn log_tail(log: &Path) -> Vec<String> {
 pub fn file_id(path: impl AsRef<Path>) -> Option<(u64, u64)> {
     std::fs::metadata(path).ok().map(|m| (m.dev(), m.ino()))
 }
+
+/// Has a program that writes its log to a file rotate that at 16 MiB, unless the environment says otherwise.
+pub fn bound_log(command: &mut std::process::Command) {
+    if std::env::var_os(proto::journal::MAX_BYTES_VARIABLE).is_none() {
+        command.env(proto::journal::MAX_BYTES_VARIABLE, (16 << 20).to_string());
+    }
+}

@@ -35,6 +35,16 @@ impl std::fmt::Debug for TokenText {
 /// # Errors
 /// The file is unreadable, or the token is malformed or not of this `kind`.
 pub fn read(session: &Session, file: Option<&Path>, kind: TokenKind) -> Result<Option<TokenText>, Failure> {
+    read_one_of(session, file, kind, kind)
+}
+
+/// Like `read`, for a token of the `usual` kind or the `other`.
+pub fn read_one_of(
+    session: &Session,
+    file: Option<&Path>,
+    usual: TokenKind,
+    other: TokenKind,
+) -> Result<Option<TokenText>, Failure> {
     let text = match file {
         Some(path) if path.as_os_str() == STDIN => Some(bounded(io::stdin().lock(), "from standard input")?),
         Some(path) => {
@@ -47,7 +57,9 @@ pub fn read(session: &Session, file: Option<&Path>, kind: TokenKind) -> Result<O
     let Some(text) = text.map(|text| text.trim().to_owned()).filter(|text| file.is_some() || !text.is_empty()) else {
         return Ok(None);
     };
-    let token = JoinToken::read(&text, kind).map_err(|e| Failure::refused(e.to_string()))?;
+    let token = JoinToken::read(&text, other)
+        .or_else(|_| JoinToken::read(&text, usual))
+        .map_err(|e| Failure::refused(e.to_string()))?;
     Ok(Some(TokenText { text, token }))
 }
 

@@ -7,12 +7,13 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::{Command, Outcome, Plan, State};
+use crate::engine::{Command, FAILOVER, Outcome, Plan, State};
 use crate::raft::{Applied, ProposeError, RaftHandle};
 use term::{LeaderTerm, PAUSE_MS};
 
 pub use term::LeaseEvent;
 
+mod host_probe;
 pub mod term;
 
 /// Runs the control loop whenever this server is the leader, until stopped.
@@ -43,6 +44,13 @@ async fn lead(
     let mut states = raft.state();
     let Some(began) = raft.now() else { return };
     let mut term = LeaderTerm::begin(&states.borrow().clone(), began);
+    let first = states.borrow().clone();
+    let mut probes = host_probe::start(&first, raft.id());
+    if first.version() >= FAILOVER && first.servers().nth(1).is_some() {
+        // Only an event: nothing depends on it.
+        let _ = raft.propose(None, Command::NoteLeader { id: raft.id() }).await;
+    }
+    drop(first);
     loop {
         let state = states.borrow_and_update().clone();
         let Some(now) = raft.now() else { return };
@@ -66,7 +74,7 @@ async fn lead(
             term.proposed(std::iter::from_fn(|| events.try_recv().ok()), after);
             continue;
         }
-        if !wait(raft, round.sleep_ms, &state, &mut states, events, &mut term, leadership, stop).await {
+        if !wait(raft, round.sleep_ms, &state, &mut states, events, &mut probes, &mut term, leadership, stop).await {
             return;
         }
     }
@@ -80,6 +88,7 @@ async fn wait(
     state: &State,
     states: &mut watch::Receiver<Arc<State>>,
     events: &mut mpsc::UnboundedReceiver<LeaseEvent>,
+    probes: &mut host_probe::HostProbes,
     term: &mut LeaderTerm,
     leadership: &mut watch::Receiver<crate::raft::Leadership>,
     stop: &CancellationToken,
@@ -95,6 +104,10 @@ async fn wait(
             }
             changed = states.changed() => return changed.is_ok(),
             () = &mut deadline => return true,
+            Some(Ok(gone)) = probes.join_next() => if let Some((node, now)) = gone.zip(raft.now()) {
+                term.take(LeaseEvent::HostGone(node), now);
+                return true;
+            },
             event = events.recv() => {
                 let Some(event) = event else { return false };
                 let Some(now) = raft.now() else { return false };

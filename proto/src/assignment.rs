@@ -130,6 +130,9 @@ pub struct Assignment {
     /// `start_period` is added.
     #[serde(default = "ready_within_default_ms")]
     pub ready_within_ms: u64,
+    /// It may run only while the node holds a lease for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fenced: bool,
     /// Services of its project that it depends on: it stops before them.
     #[serde(default)]
     pub depends_on: BTreeSet<ServiceName>,

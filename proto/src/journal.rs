@@ -5,8 +5,22 @@
 use std::io::{self, IsTerminal, Write};
 use tracing_subscriber::EnvFilter;
 
+/// Bounds standard error, if that is a file opened for appending: beyond so many bytes it is rotated to `FILE.1`.
+pub const MAX_BYTES_VARIABLE: &str = "WHERRY_LOG_MAX_BYTES";
+const ROTATE_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Installs the logger with the filter in WHERRY_LOG, or else `usual`. Does nothing if one is already installed.
 pub fn open(usual: &str) {
+    if let Some(max_bytes) = std::env::var(MAX_BYTES_VARIABLE).ok().and_then(|text| text.parse().ok()) {
+        std::thread::spawn(move || {
+            loop {
+                std::thread::sleep(ROTATE_EVERY);
+                let _no_line_meanwhile = io::stderr().lock();
+                // There is nowhere to report a failure.
+                let _ = std::fs::read_link("/proc/self/fd/2").and_then(|path| rotate(&path, max_bytes));
+            }
+        });
+    }
     let filter = EnvFilter::try_from_env("WHERRY_LOG").unwrap_or_else(|_| EnvFilter::new(usual));
     let journal = tracing_subscriber::fmt().with_env_filter(filter);
     let _ = if io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none() {
@@ -15,6 +29,15 @@ pub fn open(usual: &str) {
         // `Plain` scans whole lines; tracing's per-character sanitizer is too slow for thousands of lines a second.
         journal.with_ansi(false).with_ansi_sanitization(false).with_writer(|| Plain(io::stderr())).try_init()
     };
+}
+
+/// Truncates also if the copy fails, as it does on a full disk.
+fn rotate(path: &std::path::Path, max_bytes: u64) -> io::Result<()> {
+    if std::fs::metadata(path)?.len() <= max_bytes {
+        return Ok(());
+    }
+    let copied = std::fs::copy(path, format!("{}.1", path.display()));
+    std::fs::File::create(path).and(copied).map(drop)
 }
 
 /// A writer that escapes all control characters except newline and tab.
@@ -51,6 +74,19 @@ impl<W: Write> Write for Plain<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_is_rotated_only_when_it_is_too_long_and_its_writer_goes_on() {
+        let path = std::env::temp_dir().join(format!("wherry-journal-{}", std::process::id()));
+        let mut log = std::fs::File::options().create_new(true).append(true).open(&path).unwrap();
+        for line in ["one\n", "two\n", "3\n"] {
+            log.write_all(line.as_bytes()).unwrap();
+            rotate(&path, 5).unwrap();
+        }
+        let take =
+            |path| std::fs::read_to_string(&path).and_then(|text| std::fs::remove_file(path).map(|()| text)).unwrap();
+        assert_eq!([path.with_extension("1"), path].map(take), ["one\ntwo\n", "3\n"]);
+    }
 
     #[test]
     fn what_could_steer_a_terminal_is_written_out() {

@@ -50,6 +50,12 @@ pub const MESSAGE_MAX_BYTES: usize = 8 << 20;
 pub const LEASE_MS: u64 = 3_000;
 /// Milliseconds between an agent's heartbeats: three fit into a lease.
 pub const HEARTBEAT_MS: u64 = 1_000;
+/// Longest `lost_after`: a day. `on_lost: wait` is for more.
+pub const LOST_AFTER_MAX_MS: u64 = 86_400_000;
+/// The lease of a fenced task unless `lost_after` is written.
+pub const FENCE_LEASE_DEFAULT_MS: u64 = 10_000;
+/// The shortest lease of a fenced task: it has to outlast the election of a leader.
+pub const FENCE_LEASE_MIN_MS: u64 = 5_000;
 /// Milliseconds before a stopped task's IP address may be reused.
 pub const ADDRESS_REST_MS: u64 = 60_000;
 /// First delay of a restart that backs off, in milliseconds. The very first restart has none.

@@ -10,6 +10,8 @@ use crate::spec::PortSpec;
 
 /// Feature of an agent: it honours `Desired::Prepare`.
 pub const FEATURE_PREPARE: &str = "prepare";
+/// Agent feature: it kills a fenced task whose lease has expired.
+pub const FEATURE_FENCE: &str = "fence";
 /// Agent feature: it connects its containers with those of other nodes.
 pub const FEATURE_OVERLAY: &str = "overlay";
 /// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.
@@ -55,6 +57,12 @@ pub struct NodeConditions {
     pub strangers: Vec<Stranger>,
     /// Docker names of volumes it removed on request.
     pub removed_volumes: Vec<String>,
+    /// Which disk is full; empty if none is.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub disk_problem: String,
+    /// Set when the renewal of the node's certificate is overdue.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub certificate_problem: String,
     /// What disturbs the containers' network, such as a firewall or an overlapping route; empty if nothing does.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub network_problem: String,

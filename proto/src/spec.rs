@@ -5,6 +5,7 @@
 
 mod connectivity;
 mod container;
+mod failover;
 mod hooks;
 mod isolation;
 mod kernel;
@@ -22,6 +23,7 @@ pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
 };
+pub use failover::{Failover, OnLost};
 pub use hooks::{Hook, Hooks};
 pub use isolation::{Device, DeviceRequest, Isolation, Namespace};
 pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
@@ -105,6 +107,8 @@ pub struct ServiceSpec {
     /// That time is the manifest's, though it is the default: it is not made longer for connections that are open.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain_fixed: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failover: Failover,
     /// What its containers call other services of its project, in lower case.
     #[serde(default, skip_serializing_if = "is_default")]
     pub links: BTreeMap<String, ServiceName>,
@@ -490,6 +494,7 @@ impl Default for ServiceSpec {
             labels: BTreeMap::new(),
             drain_ms: DRAIN_DEFAULT_MS,
             drain_fixed: false,
+            failover: Failover::default(),
             links: BTreeMap::new(),
             connectivity: None,
         }

@@ -43,8 +43,8 @@ states! {
         Unhealthy = "unhealthy", BackingOff = "backing-off", Complete = "complete", Failed = "failed",
         Stopping = "stopping", Lost = "lost"
     }
-    /// `Degraded`: the agent answers, but its Docker Engine does not.
-    NodeState { Ready = "ready", Degraded = "degraded", Down = "down" }
+    /// `Degraded`: the agent answers, but its Docker Engine does not, or its disk is full.
+    NodeState { Ready = "ready", Degraded = "degraded", Down = "down", Draining = "draining", Drained = "drained" }
     /// Of a service's latest rollout.
     RolloutStatus {
         Running = "running", Paused = "paused", Failed = "failed", Done = "done", RollingBack = "rolling-back",
@@ -52,8 +52,8 @@ states! {
     }
     /// Of one slot in a rollout. `Ready` becomes `Done` after the monitor period.
     SlotState { Waits = "waits", Begun = "begun", Ready = "ready", Done = "done", Failed = "failed" }
-    /// `Idle`: no task mounts it.
-    VolumeState { InUse = "in-use", Idle = "idle", Removing = "removing" }
+    /// `Idle`: no task mounts it. `Abandoned`: its service went on without it. `Locked`: it is being copied.
+    VolumeState { InUse = "in-use", Idle = "idle", Removing = "removing", Abandoned = "abandoned", Locked = "locked" }
     /// A server's role in Raft.
     ServerRole { Leader = "leader", Follower = "follower", Learner = "learner" }
     /// As the leader sees it. Other servers answer `Unknown`.

@@ -1,8 +1,9 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey` and in `hosts`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
+mod hosts;
 mod show;
 mod spec;
 
@@ -156,7 +157,7 @@ impl World {
             ["why", "node", name] => self.why_node(name),
             ["why", "project", name] => self.why_project(name),
             ["events", count] => self.events(parse(count)?),
-            _ => Err("no such command".to_owned()),
+            other => self.obey_about_hosts(other),
         }
     }
 
@@ -165,7 +166,7 @@ impl World {
         let id = *self.nodes.entry(name.to_owned()).or_insert(next);
         let mut info = NodeInfo {
             cpu_millis: 4_000,
-            features: BTreeSet::from(["container-keys".to_owned(), FEATURE_PREPARE.to_owned()]),
+            features: BTreeSet::from(["container-keys".to_owned(), "fence".to_owned(), FEATURE_PREPARE.to_owned()]),
             ..node_info(id, name)
         };
         for (option, value) in pairs(options)? {
@@ -399,7 +400,7 @@ impl World {
     }
 
     fn close(&mut self, name: &str) -> Done {
-        self.leases.closed(*self.nodes.get(name).ok_or("no such node")?, self.now, false);
+        self.leases.closed(*self.nodes.get(name).ok_or("no such node")?, self.now);
         Ok(())
     }
 

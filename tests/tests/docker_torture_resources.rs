@@ -47,6 +47,7 @@ fn a_full_disk_is_told_and_what_waits_for_space_starts_once_there_is_some() {
     let filler = engine.fill();
     apply(&dev, &project("sick", &[service("web", STAYS, "")]));
     until_said("`ctl why` names the disk", WITHIN, || why(&dev, "sick/web"), |why| why.contains("no space left"));
+    until_said("`ctl ps` names it", WITHIN, || dev.ctl(&["ps", "-p", "calm"]).out, |ps| ps.contains("no space left"));
     assert_eq!(dev.containers("calm"), before, "nothing was touched");
     std::fs::remove_file(filler).expect("the file is there");
     until_ready(&dev, "sick/web.1");

@@ -317,6 +317,7 @@ fn assignment(loaded: &Loaded, name: &ServiceName, service: &ServiceSpec) -> Ass
         drain_max_ms: 0,
         slot_volumes: BTreeMap::new(),
         ready_within_ms: 120_000,
+        fenced: false,
         depends_on: Default::default(),
     }
 }

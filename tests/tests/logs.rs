@@ -135,7 +135,7 @@ async fn a_lost_node_does_not_hide_the_others() {
     until("it is lost", async || site.snapshot().await.tasks.iter().any(|t| t.state == "lost").then_some(())).await;
     let (exit, out, err) = said(site.dir.path(), "logs web").await;
     assert_eq!((exit, out.matches("here").count()), (1, 1), "{out}{err}");
-    assert!(err.contains("was silent for longer than its lease"), "{err}");
+    assert!(err.contains("cannot be reached"), "{err}");
     first.stop().await.expect("ends in order");
     site.shutdown().await;
 }

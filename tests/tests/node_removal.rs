@@ -79,7 +79,7 @@ async fn a_lost_host_is_taken_out_and_told_so_when_it_comes_back() {
     let remove = v1::RemoveNodeRequest { request: request(), node: lost.clone() };
     let refused = site.control().remove_node(remove.clone()).await.expect_err("it is heard and has a task");
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert!(refused.message().contains("has 1 task: stop its agent there first"), "{refused}");
+    assert!(refused.message().contains("has 1 task: run `ctl node drain"), "{refused}");
 
     // The host is gone from one moment to the next, and with it the only node: the deletion waits for it.
     cut.send_replace(true);

@@ -45,7 +45,7 @@ async fn a_second_host_joins_by_a_token_and_runs_containers() {
     let (exit, token, notes) = ctl(site.dir.path(), "token create agent").await;
     assert_eq!(exit, 0, "{notes}");
     assert_eq!(token.lines().count(), 1, "only the token is on stdout: {token}");
-    assert!(notes.contains(&format!("agent --join {}", site.agents())), "{notes}");
+    assert!(notes.contains(&format!("cluster join {}", site.agents())), "{notes}");
     let file = site.token_file("token", token.trim());
     let second = site.run_agent("second", site.door(&file));
     until("both nodes are ready", async || (ready(&site.snapshot().await) == 2).then_some(())).await;

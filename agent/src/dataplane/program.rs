@@ -64,6 +64,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     proto::open_files::raise_limit();
     // Ctrl-C on the agent's terminal must not end this process. Fails for a process that a shell started, as it should.
     let _ = rustix::process::setsid();
+    let _fence = crate::fence::Fence::of(&args.data_dir).watch();
     crate::process::exit_code_of(async {
         let dir = DataplaneDir::open(&args.data_dir);
         let dir = dir.with_context(|| format!("cannot use the directory {}", args.data_dir.display()))?;

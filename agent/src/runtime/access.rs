@@ -52,6 +52,13 @@ pub trait ContainerAccess: Send + Sync {
     /// Returns once an `attach` to the container is open.
     async fn until_attached(&self, container: &str);
     async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError>;
+    /// The directory of a plain local volume that no running container has. With `create`, its labels, a missing one is made.
+    async fn volume_dir(
+        &self,
+        name: &str,
+        create: Option<&std::collections::BTreeMap<String, String>>,
+    ) -> Result<std::path::PathBuf, RuntimeError>;
+
     async fn read_archive(&self, container: &str, path: &str) -> Result<ByteStream, RuntimeError>;
     /// Never replaces a directory by a file, or a file by a directory.
     async fn write_archive(&self, container: &str, directory: &str, tar: ByteStream) -> Result<(), RuntimeError>;

@@ -16,6 +16,7 @@ mod logs;
 mod network;
 mod plain;
 mod process;
+mod volumes;
 
 pub(super) use build::silent;
 
@@ -231,6 +232,12 @@ impl ContainerRuntime for DockerRuntime {
     }
     async fn info(&self) -> Result<EngineInfo, RuntimeError> {
         self.engine_info().await
+    }
+    async fn ping(&self) -> Result<(), RuntimeError> {
+        self.engine_ping().await
+    }
+    async fn data_dir(&self) -> Option<std::path::PathBuf> {
+        self.engine_dir().await
     }
     async fn ensure_network(&self, identity: &Identity, network: &NodeNetwork) -> Result<String, RuntimeError> {
         self.network_ready(identity, network).await

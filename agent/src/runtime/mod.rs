@@ -188,6 +188,16 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
         None
     }
     async fn info(&self) -> Result<EngineInfo, RuntimeError>;
+
+    /// The cheapest call, with a short deadline.
+    async fn ping(&self) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// Where the engine keeps images, containers and volumes; `None` if unknown.
+    async fn data_dir(&self) -> Option<PathBuf> {
+        None
+    }
     /// Makes the node's network (a bridge with that subnet and gateway) when it is absent; checks it when it is there.
     /// Returns the bridge's interface name.
     async fn ensure_network(&self, identity: &Identity, network: &NodeNetwork) -> Result<String, RuntimeError>;

@@ -4,6 +4,7 @@ use proto::node::NodeConditions;
 use tokio::sync::watch;
 
 use crate::dataplane::protocol::DataplaneStatus;
+use crate::host_checks::HostProblems;
 use crate::publish::publish;
 use crate::worker::View;
 
@@ -12,14 +13,18 @@ pub(crate) async fn keep(
     mut view: watch::Receiver<View>,
     mut dataplane: watch::Receiver<Option<DataplaneStatus>>,
     mut firewall_problem: watch::Receiver<String>,
+    mut host: watch::Receiver<HostProblems>,
     conditions: watch::Sender<NodeConditions>,
 ) {
     let first_of = |one: String, other: String| if one.is_empty() { other } else { one };
     loop {
         let of_worker = view.borrow_and_update().conditions.clone();
         let status = dataplane.borrow_and_update().clone().unwrap_or_default();
+        let of_host = host.borrow_and_update().clone();
         let now = NodeConditions {
-            engine_problem: first_of(of_worker.engine_problem, status.failure),
+            engine_problem: first_of(first_of(of_worker.engine_problem, of_host.engine), status.failure),
+            disk_problem: of_host.disk,
+            certificate_problem: of_host.certificate,
             network_problem: first_of(firewall_problem.borrow_and_update().clone(), status.warning),
             network_repair: status.repair,
             forwards: status.forwards,
@@ -29,6 +34,7 @@ pub(crate) async fn keep(
         tokio::select! {
             Ok(()) = view.changed() => {}
             Ok(()) = dataplane.changed() => {}
+            Ok(()) = host.changed() => {}
             Ok(()) = firewall_problem.changed() => {}
             else => return,
         }

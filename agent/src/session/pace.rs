@@ -10,6 +10,8 @@ const BATCH_EVERY_MS: u64 = 20;
 const RESEND_AFTER_MS: u64 = 5_000;
 /// Reconnect if the server sends nothing, not even heartbeat replies, for this long.
 const SILENCE_MAX_MS: u64 = 6_000;
+/// The same if there is another server to go to: one unanswered heartbeat, so that the node's lease outlasts the change.
+const FAIL_OVER_AFTER_MS: u64 = 1_500;
 
 /// When heartbeats and reports of one connection are due.
 #[derive(Debug, Clone)]
@@ -52,6 +54,12 @@ impl Pace {
             return Beat::PutBack;
         }
         Beat::Go
+    }
+
+    /// Whether to try another server, if there is one. Not before the second heartbeat was answered: the first
+    /// messages of a connection are large.
+    pub fn should_fail_over(&self, now: Time) -> bool {
+        self.heard.0 >= proto::limits::HEARTBEAT_MS && now.since_ms(self.heard) > FAIL_OVER_AFTER_MS
     }
 
     /// When the next batch may be sent; `None` while one is in flight.

@@ -6,6 +6,7 @@
 mod copy;
 mod port_forward;
 mod process;
+mod volume;
 
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::id::TaskId;
@@ -125,6 +126,9 @@ impl Streams {
                 outputs.while_open(copy::write(&target()?, &copy.path, inputs, outputs)).await?
             }
             Some(Action::CopyOut(copy)) => outputs.while_open(copy::read(&target()?, &copy, outputs)).await?,
+            Some(Action::CopyVolume(copy)) => {
+                outputs.while_open(volume::copy(&*self.runtime, &copy, inputs, outputs)).await?;
+            }
             Some(Action::PortForward(to)) => {
                 outputs.while_open(port_forward::relay(&target()?, to.port, inputs, outputs)).await?;
             }

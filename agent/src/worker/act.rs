@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::steps::StepContext;
 use super::{Event, LIST_EVERY, WRITE_AFTER, Worker};
 use crate::engine::{Action, ContainerState, Step};
+use crate::fence::Fence;
 use crate::runtime::{ContainerRuntime, Identity, LogQuery};
 
 /// Log lines included in the status of a failed container.
@@ -75,8 +76,9 @@ impl Worker {
         };
         let network_container = set.network_owner(&assignment).and_then(|owner| running(owner.task)).map(|(id, _)| id);
         let replaced_pid = running(task).filter(|_| set.stops_for_successor(&assignment)).map(|(_, pid)| pid);
+        let fence = assignment.fenced.then(|| Fence::of(self.parts.ledger.dir()));
         let context =
-            StepContext { identity, network: set.network, assignment, cancel, network_container, replaced_pid };
+            StepContext { identity, network: set.network, assignment, fence, cancel, network_container, replaced_pid };
         let (runner, events) = (self.runner.clone(), self.events.clone());
         tracing::debug!(%task, ?step, "begins");
         let makes = matches!(step, Step::Fetch | Step::Prepare { .. } | Step::Start { .. });
@@ -179,6 +181,7 @@ impl Worker {
             .collect();
         if alive != self.kept_tasks {
             self.parts.files.retain(&alive);
+            Fence::of(self.parts.ledger.dir()).retain(&alive);
             // Keep these while a list is in flight: its stale result could resurrect a removed container.
             let listing = self.listing;
             self.settled.retain(|id, _| listing || alive.contains(id));

@@ -50,6 +50,8 @@ pub struct StepContext {
     pub identity: Identity,
     pub network: NodeNetwork,
     pub assignment: Assignment,
+    /// Set if the task may run only under a lease.
+    pub fence: Option<crate::fence::Fence>,
     /// Aborts work that is safe to abandon, such as a pull.
     pub cancel: CancellationToken,
     /// For `network_mode: service:NAME`, the running container of that service.
@@ -273,6 +275,15 @@ impl StepRunner {
         }
         let rules = context.cancel.run_until_cancelled(self.gate.before_start(&context.assignment)).await;
         rules.ok_or(StepError::Cancelled)?.map_err(|why| StepError::Trouble(Trouble::Fetch(why)))?;
+        // A fenced start waits for no permit: its lease could end meanwhile.
+        if let Some(fence) = &context.fence {
+            let lease =
+                context.cancel.run_until_cancelled(fence.before_start(context.assignment.task, container)).await;
+            let unwatched = |error| StepError::Trouble(Trouble::Fetch(format!("cannot set up its fence: {error}")));
+            lease.ok_or(StepError::Cancelled)?.map_err(unwatched)?;
+            self.runtime.start(container).await?;
+            return self.certain(container).await;
+        }
         let _permit = tokio::select! {
             permit = self.creates.acquire() => permit,
             () = context.cancel.cancelled() => return Err(StepError::Cancelled),

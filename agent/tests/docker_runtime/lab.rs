@@ -157,6 +157,7 @@ impl Lab {
                 drain_max_ms: 0,
                 slot_volumes: BTreeMap::new(),
                 ready_within_ms: 120_000,
+                fenced: false,
                 depends_on: Default::default(),
             },
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args as ClapArgs, Subcommand};
 use proto::needs::Permission;
 
+use super::maintenance::{ClusterLeaveArgs, ClusterSettingsArgs, NodeDrainArgs, NodeNamesArgs};
 use super::options::{Output, Waiting, key_value};
 use crate::name::kind::NameKind;
 
@@ -17,13 +18,20 @@ pub struct NodeArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
+    /// Move a node's tasks to other nodes, and keep new ones away
+    Drain(NodeDrainArgs),
+    /// Let a drained node take tasks again
+    #[command(alias = "uncordon")]
+    Activate(NodeNamesArgs),
+    /// Replace the tasks of lost nodes now, without waiting for their return
+    ConfirmLost(NodeNamesArgs),
     /// Give nodes labels for placement, and take some away, while their agents run
     #[command(after_help = NODE_LABEL_HELP)]
     #[command(override_usage = "ctl node label [OPTIONS] <NODE>... <KEY=VALUE|KEY->...")]
     Label(NodeLabelArgs),
     /// Refuse a node's certificate from now on; a fresh token lets it back in, with another key if need be
     Revoke(NodeRevokeArgs),
-    /// Take out a node that is lost for good: its tasks are replaced elsewhere, its volumes are lost with it
+    /// Take out a node that is drained, or lost for good: its tasks are replaced elsewhere, its volumes are lost with it
     #[command(after_help = NODE_REMOVE_HELP)]
     Remove(NodeRemoveArgs),
 }
@@ -92,8 +100,12 @@ pub struct ClusterArgs {
 pub enum ClusterCommand {
     /// Start a server and an agent here; print the line that the next host pastes
     Init(ClusterInitArgs),
-    /// Start an agent here that joins by a token
+    /// Join a cluster by a token: as a node, and with a server's token as a server too
     Join(ClusterJoinArgs),
+    /// Remove this host's programs, containers and cluster data; volumes stay
+    Leave(ClusterLeaveArgs),
+    /// Show or change when tasks are replaced and moved
+    Settings(ClusterSettingsArgs),
     /// Seal all secrets with a new key and forget the one before; run again, it goes on where it was
     #[command(name = "rotate-key", after_help = ROTATE_KEY_HELP)]
     RotateKey(RotateKeyArgs),
@@ -142,6 +154,9 @@ pub struct ClusterInitArgs {
     /// How many hosts may join by the line that is printed
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub uses: u32,
+    /// Print a line that makes the next hosts servers too, so many with this one; of 3 any one may be lost
+    #[arg(long, value_name = "N", conflicts_with = "uses", value_parser = clap::value_parser!(u32).range(2..=32))]
+    pub servers: Option<u32>,
     #[command(flatten)]
     pub host: HostArgs,
 }
@@ -154,12 +169,16 @@ pub struct ClusterJoinArgs {
     /// File with the join token, `-` for standard input [default: the variable WHERRY_TOKEN]
     #[arg(long, value_name = "FILE", env = "WHERRY_TOKEN_FILE", hide_env_values = true)]
     pub token_file: Option<PathBuf>,
+    /// Of a server: the address that other hosts reach it by [default: the one that leads to the servers]
+    #[arg(long, value_name = "IP")]
+    pub listen: Option<std::net::IpAddr>,
     #[command(flatten)]
     pub host: HostArgs,
 }
 
 const NODE_HELP: &str = "\
 EXAMPLES
+  ctl node drain host-b        before it is serviced
   ctl node label host-b disk=ssd
   ctl node revoke host-b       its agent is refused; what runs there goes on
   ctl node remove host-b       the host is gone for good
@@ -183,9 +202,8 @@ EXAMPLES
   ctl node remove host-b
   ctl node remove host-b --yes -o json
 
-A node that answers and has tasks is not removed: stop its agent first, and wait
-until it is lost. If a removed host comes back, its agent stops what it still
-runs, and says how to join again.";
+A node that answers and has tasks is not removed: drain it first. If a removed
+host comes back, its agent stops what it still runs, and says how to join again.";
 
 const SERVER_HELP: &str = "\
 EXAMPLES
@@ -201,6 +219,7 @@ EXAMPLES
   wherry cluster init                   on the first host; prints the line for
                                         the next
   wherry cluster init --listen 10.0.0.1 --uses 20 > line
+  wherry cluster init --servers 3       any one of three hosts may be lost
 
 With systemd, the packaged units are installed and started; elsewhere, and with
 --dir, plain processes that outlive the terminal, but not a boot: run the same

@@ -19,6 +19,9 @@ pub enum CallError {
     /// A read that timed out.
     #[error("{what}: no answer within {after_s} s")]
     Deadline { what: &'static str, after_s: u64 },
+    /// A read that timed out, and these voters accept no connection.
+    #[error("{} of {voters} servers do not answer ({})", silent.len(), silent.join(", "))]
+    NoQuorum { silent: Vec<String>, voters: usize },
     /// The server rejected the request; `refusal` has per-field details.
     #[error("{message}")]
     Refused { message: String, refusal: v1::Refusal },
@@ -43,7 +46,9 @@ impl From<CallError> for Failure {
                 Failure::new(Exit::TimedOut, message).hint("check with `ctl ps`; it is safe to retry")
             }
             CallError::Deadline { .. } => Failure::new(Exit::TimedOut, message)
-                .hint("the server is there but slow or without a leader: try again"),
+                .hint("the server is slow, or too few servers answer: `ctl get servers` tells which"),
+            CallError::NoQuorum { .. } => Failure::new(Exit::TimedOut, message)
+                .hint("start them; containers keep running meanwhile, and `ctl ps --stale` shows old data"),
             CallError::Refused { refusal, .. } => refused(message, &refusal),
             CallError::NotFound { .. } | CallError::Failed { .. } => Failure::refused(message),
         }

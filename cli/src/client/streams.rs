@@ -29,8 +29,20 @@ pub struct TaskOutput(Streaming<v1::StreamOutput>);
 
 impl Client {
     pub async fn open_stream(&self, name: &ResolvedName, action: Action) -> Result<TaskStream, Failure> {
-        let open =
-            v1::StreamOpen { service: Some(name.key.clone()), slot: name.slot, task: 0, action: Some(action.clone()) };
+        self.open_with(Some(name.key.clone()), name.slot, action).await
+    }
+
+    pub async fn open_volume(&self, copy: v1::CopyVolumeAction) -> Result<TaskStream, Failure> {
+        self.open_with(None, None, Action::CopyVolume(copy)).await
+    }
+
+    async fn open_with(
+        &self,
+        service: Option<v1::ServiceKey>,
+        slot: Option<u32>,
+        action: Action,
+    ) -> Result<TaskStream, Failure> {
+        let open = v1::StreamOpen { service, slot, task: 0, action: Some(action.clone()) };
         let (input, rest) = mpsc::channel(4);
         let inputs = tokio_stream::once(Input::Open(open)).chain(ReceiverStream::new(rest)).map(v1::StreamInput::from);
         let mut tasks = TasksClient::new(self.transport.new_channel());
@@ -39,6 +51,7 @@ impl Client {
                 Action::Exec(_) => tasks.exec(inputs).await,
                 Action::Attach(_) => tasks.attach(inputs).await,
                 Action::CopyIn(_) => tasks.copy_in(inputs).await,
+                Action::CopyVolume(_) => tasks.copy_volume(inputs).await,
                 Action::CopyOut(_) => tasks.copy_out(inputs).await,
                 Action::Usage(_) | Action::PreviousLogs(_) => Err(Status::invalid_argument("only servers ask that")),
                 Action::PortForward(_) => tasks.port_forward(inputs).await,

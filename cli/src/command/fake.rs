@@ -322,6 +322,29 @@ impl control_server::Control for Fake {
         Ok(Response::new(v1::ChangeResponse { revision: 2, changed: true }))
     }
 
+    async fn drain_node(&self, _: Request<v1::DrainNodeRequest>) -> tonic::Result<Response<v1::MovesResponse>> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
+    async fn rebalance(&self, _: Request<v1::RebalanceRequest>) -> tonic::Result<Response<v1::MovesResponse>> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
+    async fn confirm_lost(&self, _: Request<v1::ConfirmLostRequest>) -> tonic::Result<Response<v1::ChangeResponse>> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
+    async fn configure_cluster(
+        &self,
+        _: Request<v1::ConfigureClusterRequest>,
+    ) -> tonic::Result<Response<v1::ClusterSettings>> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
+    async fn change_volume(&self, _: Request<v1::ChangeVolumeRequest>) -> tonic::Result<Response<v1::ChangeResponse>> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
     async fn remove_node(
         &self,
         request: Request<v1::RemoveNodeRequest>,

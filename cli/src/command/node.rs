@@ -25,6 +25,16 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     Ok(Exit::Done)
 }
 
+pub async fn confirm_lost(session: &mut Session, nodes: &[String]) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    for node in nodes {
+        client.confirm_lost(node).await?;
+        session.terminal.line(&format!("the tasks of {node} are replaced now"))?;
+    }
+    session.terminal.say("those with a volume there, or with `on_lost: wait`, go on waiting");
+    Ok(Exit::Done)
+}
+
 /// The JSON and YAML output of `ctl node remove`.
 #[derive(Debug, Serialize)]
 struct Removed<'a> {
@@ -68,7 +78,10 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         let fate = if is_lost { "these volumes are lost with it" } else { "these volumes stay on that host" };
         session.terminal.say(&format!("{fate}: {}", gone.volumes.join(", ")));
     }
-    let note = "if the host comes back, its agent stops what it still runs and says how to join again";
+    let note = match is_lost {
+        true => "if the host comes back, its agent stops what it still runs and says how to join again",
+        false => "`wherry cluster leave` on that host removes what is left there",
+    };
     session.terminal.say(&paint(DIM, note));
     Ok(Exit::Done)
 }

@@ -60,9 +60,9 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
             format!("for Prometheus: url https://{address}/metrics/targets, server_name {}", name.unwrap_or_default())
         }
         ("", _) => "other hosts cannot join yet: start this server with --listen IP".to_owned(),
-        (address, Joining::Agent) => format!("on the other host: agent --join {address} --token-file FILE"),
+        (address, Joining::Agent) => format!("on the other host: wherry cluster join {address} --token-file FILE"),
         (address, Joining::Server) => {
-            format!("on the other host: orchestrator --listen IP --join {address} --token-file FILE")
+            format!("on the other host: wherry cluster join {address} --token-file FILE")
         }
         (address, Joining::Operator) => format!("there: ctl context add NAME --server {address} --token-file FILE"),
     });

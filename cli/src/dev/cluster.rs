@@ -173,6 +173,11 @@ impl Cluster {
     }
 }
 
+/// Removes the containers, network and mounts of a stopped agent, for `ctl cluster leave`.
+pub async fn remove_node(agent_dir: &std::path::Path, docker: &str) -> anyhow::Result<()> {
+    Ok(agent::teardown_at(agent_dir, docker).await?)
+}
+
 /// Removes a stopped cluster's containers, Docker network and mounts, and the given volumes. Idempotent.
 pub async fn remove_traces(config: &DevConfig, volumes: &[String]) -> anyhow::Result<()> {
     agent::teardown(&agent_config(config)).await?;

@@ -49,6 +49,7 @@ pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
     // The multi-call binary picks its program by argv[0].
     std::os::unix::process::CommandExt::arg0(&mut command, "ctl");
     command.stdin(Stdio::null()).stdout(log).stderr(log_too).current_dir("/");
+    crate::process::bound_log(&mut command);
     command.spawn().map_err(|e| trouble("the process in the background cannot be started", &e))
 }
 

@@ -128,6 +128,12 @@ impl Layout {
         words
     }
 
+    /// Arguments for a server that joins a cluster.
+    pub fn joining_server_words(&self, listen: IpAddr, servers: &[String]) -> Vec<OsString> {
+        let own = self.server_words(Some(listen)).into_iter().filter(|word| word != "--bootstrap");
+        own.chain(["--join".into(), servers.join(",").into()]).collect()
+    }
+
     /// Arguments for the agent. The join token is left out, because any process can read a command line.
     pub fn agent_words(&self, location: &ServerLocation, told: &AgentOptions) -> Vec<OsString> {
         let mut words: Vec<OsString> = vec!["--data-dir".into(), self.agent.clone().into()];

@@ -88,13 +88,27 @@ pub async fn begin(
     // argv[0] selects the program. A separate process group keeps Ctrl-C from reaching it.
     command.arg0(role.program()).args(words).process_group(0);
     command.stdin(Stdio::null()).stdout(log).stderr(log_too).current_dir("/");
-    if role == Role::Server {
-        command.env_remove("WHERRY_TOKEN");
-    }
+    crate::process::bound_log(&mut command);
+    // A token is passed in a file, to the one program that it is for.
+    command.env_remove("WHERRY_TOKEN").env_remove("WHERRY_TOKEN_FILE");
     let child = command.spawn().map_err(|e| trouble("start", program, &e))?;
     let pid_file = layout.pid_file(role);
     std::fs::write(&pid_file, format!("{}\n", child.id())).map_err(|e| trouble("write", &pid_file, &e))?;
     Ok(StartedProgram::Started(child))
+}
+
+/// The id of this host's node or server, if it has one.
+pub fn id(layout: &Layout, role: Role) -> Option<String> {
+    let file = layout.data_dir(role).join(if role == Role::Server { "server-id" } else { "node-id" });
+    Some(std::fs::read_to_string(file).ok()?.trim().to_owned())
+}
+
+/// Stops a program, if it runs.
+pub async fn end(layout: &Layout, role: Role) -> Result<(), Failure> {
+    match running(layout, role) {
+        Some(process) => stop(layout, role, process).await,
+        None => Ok(()),
+    }
 }
 
 /// Whether `process` runs this very file, and not an earlier file at the same path.
@@ -192,6 +206,13 @@ pub fn enable(units: &[&str]) -> Result<(), Failure> {
     run(systemctl(&["enable"]))?;
     // `restart` instead of `start`, so that a running unit picks up a new version.
     run(systemctl(&["restart"]))
+}
+
+/// Stops and disables all systemd units.
+pub fn disable() -> Result<(), Failure> {
+    let mut command = Command::new("systemctl");
+    command.args(["disable", "--now", "wherry-agent", "wherry-dataplane", "wherry-server"]);
+    run(command)
 }
 
 fn run(mut command: Command) -> Result<(), Failure> {

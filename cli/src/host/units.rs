@@ -12,6 +12,9 @@ const SERVER_ENV: &str = "/etc/wherry/server.env";
 const AGENT_ENV: &str = "/etc/wherry/agent.env";
 const TOKEN: &str = "/etc/wherry/token";
 const JOIN: &str = "/etc/systemd/system/wherry-agent.service.d/join.conf";
+const SERVER_JOIN: &str = "/etc/systemd/system/wherry-server.service.d/join.conf";
+/// Every file that this module may generate.
+pub const WRITTEN: [&str; 5] = [SERVER_ENV, AGENT_ENV, TOKEN, JOIN, SERVER_JOIN];
 
 /// A configuration file to write, readable by root only.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,6 +66,14 @@ pub fn files(
         files.push(UnitFile { path: TOKEN, content: format!("{token}\n"), replaced: true });
     }
     files
+}
+
+/// What a server needs besides `files` to join a cluster instead of making one.
+pub fn server_join_files(servers: &[String], token: Option<&str>) -> Vec<UnitFile> {
+    let line = format!("orchestrator --join {} --token-file {TOKEN}", servers.join(","));
+    let content = format!("[Service]\nExecStart=\nExecStart=/usr/local/bin/wherry {line}\n");
+    let token = token.map(|token| UnitFile { path: TOKEN, content: format!("{token}\n"), replaced: true });
+    [UnitFile { path: SERVER_JOIN, content, replaced: true }].into_iter().chain(token).collect()
 }
 
 #[cfg(test)]

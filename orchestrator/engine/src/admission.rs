@@ -2,6 +2,7 @@
 //!
 //! Does not check whether any node can run it; that is left to placement and reported by `ctl why`.
 
+pub(crate) mod failover;
 pub mod labels;
 pub(crate) mod service_addresses;
 
@@ -47,6 +48,7 @@ fn admit_service(
     problems: &mut Vec<FieldProblem>,
 ) {
     let at = |field: &str| format!("services.{name}.{field}");
+    problems.extend(failover::admit(spec, name, service));
     if service.container.image.is_empty() {
         problems.push(problem(&at("image"), "no image", "write `image:`"));
     }

@@ -45,6 +45,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         drain_max_ms: drain_max_ms(state, task),
         slot_volumes: state.slot_volumes(task),
         ready_within_ms: service.map_or(UPDATE_DEADLINE_DEFAULT_MS, |s| s.spec.update.deadline_ms),
+        fenced: task.lease_ms.is_some(),
         depends_on: service.map(|s| s.spec.depends_on.keys().cloned().collect()).unwrap_or_default(),
     }
 }

@@ -9,11 +9,11 @@ use proto::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token};
+use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
 use super::state::versions::{
-    FIRST_RELEASE, FIRST_VERSION, IMAGES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
+    FAILOVER, FIRST_RELEASE, FIRST_VERSION, IMAGES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
 };
 
 /// A command with the time it was accepted at.
@@ -153,6 +153,34 @@ pub enum Command {
     },
     /// Removes a node that is down or has no tasks.
     RemoveNode { node: NodeId },
+    /// Begins or ends the drain of a node.
+    DrainNode { node: NodeId, draining: bool },
+    /// Has each task replaced on the given node.
+    Rebalance { moves: Vec<(TaskId, NodeId)> },
+    /// An operator says that a lost node will not be back soon.
+    ConfirmLost { node: NodeId },
+    /// Changes the settings that are given.
+    ConfigureCluster { lost_after_ms: Option<u64>, auto_rebalance: Option<bool> },
+    /// Renews the leases of a node's fenced tasks.
+    RenewLeases { node: NodeId },
+    /// Only records the event that a server has become the leader.
+    NoteLeader { id: ServerId },
+    /// An operator acts on a volume.
+    ChangeVolume { volume: VolumeKey, action: VolumeAction },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeAction {
+    /// Its node is lost: its services go on without it.
+    Abandon,
+    /// Delete it with its data.
+    Remove,
+    /// Keep tasks away from it for a while, or for longer.
+    Lock,
+    Unlock,
+    /// It was copied to this node while it was locked: tasks use the copy.
+    MoveTo(NodeId),
 }
 
 /// The kind of identity being enrolled.
@@ -194,6 +222,13 @@ impl Command {
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {
                 SLOT_VOLUMES
             }
+            Command::DrainNode { .. }
+            | Command::Rebalance { .. }
+            | Command::ConfirmLost { .. }
+            | Command::ConfigureCluster { .. }
+            | Command::RenewLeases { .. }
+            | Command::NoteLeader { .. }
+            | Command::ChangeVolume { .. } => FAILOVER,
             Command::PutProject { spec, .. } => spec.version().unwrap_or(FIRST_VERSION),
             Command::ApplyPlan { plan } => plan.version(),
             Command::Bootstrap { .. }

@@ -154,7 +154,7 @@ fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
     let is_heard = is_heard(state, task);
     // What is only prepared has nobody at its address, under no name.
     // Without a network nobody can reach its address.
-    let is_reachable = !task.container.isolation.no_network;
+    let is_reachable = !task.container.isolation.no_network && !task.fenced_off;
     if !is_heard || !is_reachable || task.status.phase == Phase::Stopped || task.desired == Desired::Prepare {
         return None;
     }

@@ -18,6 +18,7 @@ use super::state::State;
 use super::words::{exit_words, span};
 
 mod global;
+mod lost;
 pub mod node;
 pub mod project;
 pub mod reach;
@@ -62,24 +63,26 @@ fn if_gone(host: &str) -> String {
 /// A task's status and reason.
 pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
     let status = &task.status;
-    if let Some(node) = state.node(task.node).filter(|n| !n.is_up()) {
-        let host = &node.info.hostname;
-        let is_bound = state.service(&task.service).is_some_and(|service| state.is_bound(service, task));
-        let waits = !task.is_wanted() || is_bound;
-        let remedy = if waits { format!("; {}", if_gone(host)) } else { String::new() };
-        return word(TaskState::Lost, format!("node {host} was silent for longer than its lease{remedy}"));
+    if !state.is_node_up(task.node) || task.fenced_off {
+        return word(TaskState::Lost, lost::reason(state, task));
     }
     if status.cause() == Cause::StillRegistered {
         return word(TaskState::Stopping, status.message.clone());
     }
     if task.desired == Desired::Stop {
-        return word(TaskState::Stopping, "asked to stop, not yet confirmed");
+        return word(TaskState::Stopping, format!("{} is stopping it", state.node_name(task.node)));
     }
     match status.phase {
         Phase::Pending => word(TaskState::Pending, pending_reason(state, task)),
         Phase::Preparing => word(TaskState::Preparing, preparing_reason(status)),
         Phase::Prepared => word(TaskState::Prepared, "its image is pulled; it starts once the old task has stopped"),
+        Phase::Starting if task.lease_ms.is_some() => {
+            word(TaskState::Starting, "it starts once it has its lease: no earlier task of its slot may still run")
+        }
         Phase::Starting => word(TaskState::Starting, "its process is being started"),
+        Phase::Running if status.is_ready() => {
+            word(TaskState::Ready, state.node(task.node).and_then(|n| lost::warning(n)).unwrap_or_default())
+        }
         Phase::Running => running(status),
         Phase::Exited if task.is_complete() => word(TaskState::Complete, ""),
         Phase::Exited | Phase::Failed if status.retry_at.is_some() => {
@@ -169,7 +172,9 @@ pub fn service(state: &State, service: &Service) -> Judgement<ServiceState> {
     let is_under_way = service.rollout.as_ref().is_some_and(|r| !r.is_done());
     if counts.current_satisfied >= wanted && !has_outdated(state, service) && !surplus && !is_under_way {
         let all_complete = wanted > 0 && counts.complete >= wanted;
-        return word(if all_complete { ServiceState::Complete } else { ServiceState::Running }, "");
+        let nodes = state.tasks_of(&service.key).filter_map(|t| state.node(t.node));
+        let warning = nodes.filter(|n| n.is_up() && !all_complete).find_map(|n| lost::warning(n)).unwrap_or_default();
+        return word(if all_complete { ServiceState::Complete } else { ServiceState::Running }, warning);
     }
     let reason = worst(state, service, &set);
     let is_failed = reason.as_ref().is_some_and(|r| r.0);

@@ -10,8 +10,6 @@ use std::collections::BTreeMap;
 use super::model::node::CLOSED_GRACE_MS;
 use super::state::State;
 
-/// Grace after a stop that was announced as an upgrade, in milliseconds.
-pub const UPGRADE_GRACE_MS: u64 = 300_000;
 /// Extra lease time that a new leader gives every node to reconnect.
 pub const RECONNECT_ALLOWANCE_MS: u64 = 10_000;
 
@@ -51,10 +49,16 @@ impl Leases {
 
     /// Grants a grace period when a connection closes, since the agent may be restarting. An expired lease is not
     /// revived, because a dead host's connection also closes eventually.
-    pub fn closed(&mut self, node: NodeId, now: Time, announced_upgrade: bool) {
-        let grace = if announced_upgrade { UPGRADE_GRACE_MS } else { CLOSED_GRACE_MS };
+    pub fn closed(&mut self, node: NodeId, now: Time) {
         if let Some(until) = self.until.get_mut(&node).filter(|until| **until > self.judged_at) {
-            *until = now.after_ms(grace);
+            *until = now.after_ms(CLOSED_GRACE_MS);
+        }
+    }
+
+    /// Ends the first lease of a term that `began` then, unless the node has been heard since.
+    pub fn withdraw_allowance(&mut self, node: NodeId, began: Time, now: Time) {
+        if self.ends(node) == Some(began.after_ms(LEASE_MS + RECONNECT_ALLOWANCE_MS)) {
+            self.until.insert(node, now);
         }
     }
 
@@ -99,7 +103,7 @@ mod tests {
     fn a_closed_connection_is_not_silence() {
         let mut leases = Leases::default();
         leases.heard(NODE, Time(0));
-        leases.closed(NODE, Time(100), false);
+        leases.closed(NODE, Time(100));
         assert!(leases.is_kept(NODE, Time(100 + LEASE_MS)));
         assert!(!leases.is_kept(NODE, Time(100 + CLOSED_GRACE_MS)));
         leases.heard(NODE, Time(200));
@@ -121,15 +125,15 @@ mod tests {
         let mut leases = Leases::default();
         leases.heard(NODE, Time(0));
         leases.observe_loop(Time(LEASE_MS), Time(LEASE_MS));
-        leases.closed(NODE, Time(5_000), false);
+        leases.closed(NODE, Time(5_000));
         assert!(!leases.is_kept(NODE, Time(5_000)), "somebody gave the connection of a dead host up");
         leases.observe_loop(Time(60_000), Time(6_000));
         assert!(!leases.is_kept(NODE, Time(60_000)), "its silence is older than the loop's");
-        leases.closed(NodeId(2), Time(60_000), false);
+        leases.closed(NodeId(2), Time(60_000));
         assert!(!leases.is_kept(NodeId(2), Time(60_000)), "of one that was never heard in this term");
         leases.heard(NODE, Time(60_100));
         assert!(leases.is_kept(NODE, Time(60_200)));
-        leases.closed(NODE, Time(60_300), false);
+        leases.closed(NODE, Time(60_300));
         assert!(leases.is_kept(NODE, Time(60_300 + LEASE_MS)), "its agent restarts");
     }
 
@@ -138,7 +142,7 @@ mod tests {
         let mut leases = Leases::default();
         leases.heard(NODE, Time(0));
         leases.observe_loop(Time(1_000), Time(1_000));
-        leases.closed(NODE, Time(60_000), false);
+        leases.closed(NODE, Time(60_000));
         assert!(leases.is_kept(NODE, Time(60_000 + LEASE_MS)));
     }
 }

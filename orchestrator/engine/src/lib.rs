@@ -11,9 +11,11 @@ pub mod assignment;
 pub mod command;
 pub mod endpoint;
 pub mod explain;
+pub mod failover;
 pub mod images;
 pub mod lease;
 pub mod model;
+pub mod moves;
 pub mod networks;
 pub mod outcome;
 pub mod overlay;
@@ -21,6 +23,7 @@ pub mod placement;
 pub mod plan;
 pub mod preview;
 pub mod reason;
+pub mod rebalance;
 pub mod reconcile;
 pub mod state;
 pub mod words;
@@ -34,4 +37,6 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::apply::apply;
-pub use state::{FIRST_RELEASE, NETWORK_CONDITIONS, NODE_REMOVAL, SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD};
+pub use state::{
+    FAILOVER, FIRST_RELEASE, NETWORK_CONDITIONS, NODE_REMOVAL, SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
+};

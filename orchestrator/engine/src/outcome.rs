@@ -6,7 +6,6 @@ use proto::revision::Revision;
 pub use proto::states::ServiceChange;
 use serde::{Deserialize, Serialize};
 
-use super::model::node::CLOSED_GRACE_MS;
 use super::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,10 +62,8 @@ pub enum Rejection {
     NoNode(NodeId),
     /// The node cannot be removed because it is up and has tasks.
     #[error(
-        "node {node} answers and has {}: stop its agent there first (`systemctl stop wherry-agent`), and remove the node once \
-         it is lost, {} later",
-        if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") },
-        span(CLOSED_GRACE_MS)
+        "node {node} answers and has {}: run `ctl node drain {node}` first",
+if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     )]
     NodeInUse {
         /// The node's hostname.
@@ -75,6 +72,9 @@ pub enum Rejection {
     },
     #[error("node {0} was removed from this cluster")]
     NodeRemoved(NodeId),
+    /// The state of a node or volume forbids the command. The text says why, and what to do.
+    #[error("{0}")]
+    WrongState(String),
     #[error("project `{0}` is being deleted; apply it again once it is gone")]
     Deleting(ProjectName),
     /// A concurrent apply changed the project.

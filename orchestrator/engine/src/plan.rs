@@ -84,6 +84,16 @@ pub enum Change {
     MarkDown { node: NodeId },
     /// A lost node sends heartbeats again.
     MarkUp { node: NodeId },
+    /// Holds back the replacement of a lost node's tasks, or ends that.
+    SetBrake { node: NodeId, on: bool },
+    /// Stops a task whose lease has expired, and lets the next one of its slot have a lease.
+    FenceTask { task: TaskId },
+    /// Has these tasks, which may be none, replaced on a node that has joined or returned.
+    Refill { node: NodeId, tasks: Vec<TaskId> },
+    /// A task that a rebalancing wanted elsewhere stays.
+    CancelMove { task: TaskId },
+    /// Ends the lock of a volume, if it has expired.
+    UnlockVolume { volume: VolumeKey },
     /// A service whose last task has gone leaves State.
     ForgetService { service: ServiceKey },
     /// A project whose last service has gone leaves State.
@@ -191,6 +201,12 @@ impl fmt::Display for Change {
             Change::LatchGate { service, dependency } => write!(f, "unblock {service} (depends on {dependency})"),
             Change::MarkDown { node } => write!(f, "mark {node} down"),
             Change::MarkUp { node } => write!(f, "mark {node} up"),
+            Change::SetBrake { node, on: true } => write!(f, "hold the tasks of {node}"),
+            Change::SetBrake { node, on: false } => write!(f, "release the tasks of {node}"),
+            Change::FenceTask { task } => write!(f, "fence {task} off"),
+            Change::Refill { node, tasks } => write!(f, "move {} tasks to {node}", tasks.len()),
+            Change::CancelMove { task } => write!(f, "leave {task} where it is"),
+            Change::UnlockVolume { volume } => write!(f, "unlock volume {}/{}", volume.project, volume.name),
             Change::ForgetService { service } => write!(f, "forget service {service}"),
             Change::ForgetProject { project } => write!(f, "forget project {project}"),
             Change::RemoveVolume { volume } => write!(f, "remove volume {}/{}", volume.project, volume.name),

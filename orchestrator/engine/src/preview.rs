@@ -97,7 +97,7 @@ impl StateCopy<'_> {
     fn leases(&self) -> Leases {
         let mut leases = Leases::new_term(&self.copy, self.now);
         for node in self.copy.nodes() {
-            leases.closed(node.info.id, self.now, true);
+            leases.closed(node.info.id, self.now);
         }
         leases
     }
@@ -143,6 +143,10 @@ impl StateCopy<'_> {
     fn pass(&mut self, ms: u64) {
         self.now = self.now.after_ms(ms);
         self.wall = Wall(self.wall.0 + ms);
+        let fenced = self.copy.tasks().filter(|task| task.lease_ms.is_some() && self.copy.is_node_up(task.node));
+        for node in fenced.map(|task| task.node).collect::<Vec<_>>() {
+            self.command(Command::RenewLeases { node });
+        }
     }
 
     fn is_ours(&self, change: &Change) -> bool {
@@ -236,12 +240,20 @@ pub fn project_of(state: &State, change: &Change) -> Option<ProjectName> {
         | Change::FinishRollout { service }
         | Change::LatchGate { service, .. }
         | Change::ForgetService { service } => of(service),
-        Change::StopTask { task, .. } | Change::RunTask { task } => of(&state.task(*task)?.service),
+        Change::FenceTask { task }
+        | Change::CancelMove { task }
+        | Change::StopTask { task, .. }
+        | Change::RunTask { task } => of(&state.task(*task)?.service),
         Change::ForgetProject { project } => Some(project.clone()),
-        Change::RemoveVolume { volume } | Change::ForgetVolume { volume } => Some(volume.project.clone()),
-        Change::MarkDown { .. } | Change::MarkUp { .. } | Change::ForgetBlob { .. } | Change::JudgeStranger { .. } => {
-            None
+        Change::RemoveVolume { volume } | Change::UnlockVolume { volume } | Change::ForgetVolume { volume } => {
+            Some(volume.project.clone())
         }
+        Change::SetBrake { .. }
+        | Change::Refill { .. }
+        | Change::MarkDown { .. }
+        | Change::MarkUp { .. }
+        | Change::ForgetBlob { .. }
+        | Change::JudgeStranger { .. } => None,
     }
 }
 

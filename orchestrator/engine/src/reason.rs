@@ -1,12 +1,15 @@
 //! Why a change is planned: the event users see and part of the answer of `ctl why`.
 
 use proto::id::{NodeId, ServiceName, TaskId};
+use proto::limits::LEASE_MS;
 use proto::spec::DependencyCondition;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+use super::failover::BRAKE_MS;
 use super::model::StopFirst;
-use super::state::versions::{FIRST_VERSION, HOST_PATHS, LIFECYCLE, SLOT_VOLUMES};
+use super::state::State;
+use super::state::versions::{FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SLOT_VOLUMES};
 use super::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +77,7 @@ pub enum Reason {
     NodeLost {
         node: NodeId,
     },
-    /// The lost node came back before the replacement was ready.
+    /// A replacement is not needed after all.
     NodeCameBack {
         node: NodeId,
     },
@@ -87,6 +90,35 @@ pub enum Reason {
     LeaseExpired,
     /// A lost node sends heartbeats again.
     HeardAgain,
+    /// Most nodes fell silent at once, so the fault may be on the servers' side.
+    ManySilent {
+        silent: u32,
+        nodes: u32,
+    },
+    /// The time of the brake is over.
+    StillSilent,
+    /// A fenced task's lease was not renewed.
+    FenceExpired {
+        ms: u64,
+    },
+    /// An operator wants the task's node empty.
+    NodeDraining {
+        node: NodeId,
+    },
+    /// The task does not serve, and the disk of its node is full.
+    DiskFull {
+        node: NodeId,
+    },
+    /// Another node has fewer tasks.
+    Rebalancing,
+    /// The target of a rebalancing cannot hold the task, or its replacement failed there.
+    MoveFailed,
+    /// The task has volumes that its service went on without.
+    VolumeAbandoned,
+    /// The task has a volume that an operator copies.
+    VolumeLocked,
+    /// Nobody prolonged the lock of a volume.
+    LockExpired,
     /// A dependency's condition is met.
     DependencyMet {
         dependency: ServiceName,
@@ -115,7 +147,35 @@ impl Reason {
             Reason::Prepares { because: StopFirst::SlotVolume { .. } } => SLOT_VOLUMES,
             Reason::Prepares { because: StopFirst::HostPath { .. } } => HOST_PATHS,
             Reason::ServiceStopped | Reason::OneOffExpired => LIFECYCLE,
+            Reason::Prepares { because: StopFirst::Fenced }
+            | Reason::ManySilent { .. }
+            | Reason::StillSilent
+            | Reason::FenceExpired { .. }
+            | Reason::NodeDraining { .. }
+            | Reason::DiskFull { .. }
+            | Reason::Rebalancing
+            | Reason::MoveFailed
+            | Reason::VolumeAbandoned
+            | Reason::VolumeLocked
+            | Reason::LockExpired => FAILOVER,
             _ => FIRST_VERSION,
+        }
+    }
+
+    /// The text of its event, with nodes by their names. Older logs replay to the words that they had.
+    pub fn in_words(&self, state: &State) -> String {
+        let is_old = state.version() < FAILOVER;
+        match self {
+            Reason::LeaseExpired if is_old => "silent for longer than its lease".to_owned(),
+            Reason::NodeLost { node } if is_old => format!("node {node} is lost"),
+            Reason::NodeCameBack { node } if is_old => {
+                format!("node {node} came back before the replacement was ready")
+            }
+            Reason::NodeLost { node }
+            | Reason::NodeCameBack { node }
+            | Reason::NodeDraining { node }
+            | Reason::DiskFull { node } => self.to_string().replace(&node.to_string(), &state.node_name(*node)),
+            _ => self.to_string(),
         }
     }
 
@@ -148,6 +208,16 @@ impl Reason {
             Reason::KeptFailing { .. } => "kept-failing",
             Reason::LeaseExpired => "lease-expired",
             Reason::HeardAgain => "heard-again",
+            Reason::ManySilent { .. } => "many-silent",
+            Reason::StillSilent => "still-silent",
+            Reason::FenceExpired { .. } => "fence-expired",
+            Reason::NodeDraining { .. } => "node-draining",
+            Reason::DiskFull { .. } => "disk-full",
+            Reason::Rebalancing => "rebalancing",
+            Reason::MoveFailed => "move-failed",
+            Reason::VolumeAbandoned => "volume-abandoned",
+            Reason::VolumeLocked => "volume-locked",
+            Reason::LockExpired => "lock-expired",
             Reason::DependencyMet { .. } => "dependency-met",
             Reason::DependencyAbsent { .. } => "dependency-absent",
             Reason::NothingLeft => "nothing-left",
@@ -191,11 +261,27 @@ impl fmt::Display for Reason {
             Reason::OneOffExpired => write!(f, "a one-off container that does not run is kept only for a while"),
             Reason::ServiceRemoved => write!(f, "its service is being removed"),
             Reason::ProjectDeleted => write!(f, "its project is being deleted"),
-            Reason::NodeLost { node } => write!(f, "node {node} is lost"),
-            Reason::NodeCameBack { node } => write!(f, "node {node} came back before the replacement was ready"),
+            Reason::NodeLost { node } => write!(f, "{node} is lost"),
+            Reason::NodeCameBack { node } => write!(f, "the earlier task still runs on {node}"),
             Reason::KeptFailing { failures } => write!(f, "it failed {failures} times in a row on its node"),
-            Reason::LeaseExpired => write!(f, "silent for longer than its lease"),
+            Reason::LeaseExpired => write!(f, "no sign of life for {}", span(LEASE_MS)),
             Reason::HeardAgain => write!(f, "heard again"),
+            Reason::ManySilent { silent, nodes } => write!(
+                f,
+                "{silent} of {nodes} nodes fell silent at once; nothing is replaced for {}, or until `ctl node confirm-lost`",
+                span(BRAKE_MS)
+            ),
+            Reason::StillSilent => write!(f, "still silent after {}", span(BRAKE_MS)),
+            Reason::FenceExpired { ms } => {
+                write!(f, "its lease of {} has expired, so its node has killed it", span(*ms))
+            }
+            Reason::NodeDraining { node } => write!(f, "{node} is being drained"),
+            Reason::DiskFull { node } => write!(f, "the disk of {node} is full"),
+            Reason::Rebalancing => write!(f, "tasks are spread evenly over the nodes"),
+            Reason::MoveFailed => write!(f, "it cannot run on the node it was to move to"),
+            Reason::VolumeAbandoned => write!(f, "its volumes were abandoned while its node was lost"),
+            Reason::VolumeLocked => write!(f, "its volume is being copied"),
+            Reason::LockExpired => write!(f, "the copy was not finished"),
             Reason::DependencyMet { dependency, condition } => {
                 let word = match condition {
                     DependencyCondition::Started => "started",

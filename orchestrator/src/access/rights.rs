@@ -127,6 +127,11 @@ calls! {
         RotateSealingKey     No  No  Yes No  No  No  Leader       RotateSealingKeyRequest |_| Nothing;
         LabelNode            No  No  Yes No  No  No  Command      LabelNodeRequest        |_| Nothing;
         RemoveNode           No  No  Yes No  No  No  Leader       RemoveNodeRequest       |_| Nothing;
+        DrainNode            No  No  Yes No  No  No  Leader       DrainNodeRequest        |_| Nothing;
+        Rebalance            No  No  Yes No  No  No  Leader       RebalanceRequest        |_| Nothing;
+        ConfirmLost          No  No  Yes No  No  No  Leader       ConfirmLostRequest      |_| Nothing;
+        ConfigureCluster     No  No  Yes No  No  No  Leader       ConfigureClusterRequest |_| Nothing;
+        ChangeVolume         No  No  Yes No  No  No  Leader       ChangeVolumeRequest     |_| Nothing;
         MakeChanges          No  No  Yes Own No  No  Here;
     }
     "wherry.v1.Tasks" {
@@ -134,6 +139,7 @@ calls! {
         Attach               No  No  Yes Own No  No  LeaderStream;
         CopyIn               No  No  Yes Own No  No  LeaderStream;
         CopyOut              No  No  Yes Own No  No  LeaderStream;
+        CopyVolume           No  No  Yes No  No  No  LeaderStream;
         PortForward          No  No  Yes Own No  No  LeaderStream;
     }
     "wherry.v1.Services" {

@@ -12,7 +12,7 @@ use crate::engine::model::Service;
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 37] = [
+const WORDS: [(&str, &str); 39] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -47,6 +47,8 @@ const WORDS: [(&str, &str); 37] = [
     ("health.check.probe", "healthcheck.test"),
     ("health.check", "healthcheck"),
     ("health", "healthcheck"),
+    ("failover.lost_after_ms", "x-wherry.lost_after"),
+    ("failover", "x-wherry"),
     ("drain_ms", "x-wherry.drain"),
     ("drain_fixed", "x-wherry.drain"),
     ("named_volumes", "volumes"),

@@ -8,6 +8,7 @@ mod blobs;
 mod changes;
 mod difference;
 mod events;
+mod failover;
 mod history;
 mod identities;
 mod images;
@@ -24,6 +25,7 @@ mod services;
 mod snapshot;
 mod streams;
 mod views;
+mod volume_copy;
 mod words;
 
 use proto::id::RequestId;
@@ -306,6 +308,31 @@ impl Control for Api {
     async fn label_node(&self, request: Request<v1::LabelNodeRequest>) -> Answer<v1::ChangeResponse> {
         let (call, request) = admit_change(request)?;
         self.label(&call, request).await.map(Response::new)
+    }
+
+    async fn drain_node(&self, request: Request<v1::DrainNodeRequest>) -> Answer<v1::MovesResponse> {
+        let (call, request) = admit_change(request)?;
+        self.drain(&call, request).await.map(Response::new)
+    }
+
+    async fn rebalance(&self, request: Request<v1::RebalanceRequest>) -> Answer<v1::MovesResponse> {
+        let (call, request) = admit_change(request)?;
+        self.spread(&call, request).await.map(Response::new)
+    }
+
+    async fn confirm_lost(&self, request: Request<v1::ConfirmLostRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        self.release_brake(&call, request).await.map(Response::new)
+    }
+
+    async fn configure_cluster(&self, request: Request<v1::ConfigureClusterRequest>) -> Answer<v1::ClusterSettings> {
+        let (call, request) = admit_change(request)?;
+        self.configure(&call, request).await.map(Response::new)
+    }
+
+    async fn change_volume(&self, request: Request<v1::ChangeVolumeRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        self.act_on_volume(&call, request).await.map(Response::new)
     }
 
     async fn remove_node(&self, request: Request<v1::RemoveNodeRequest>) -> Answer<v1::RemoveNodeResponse> {

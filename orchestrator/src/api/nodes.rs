@@ -52,7 +52,7 @@ fn id(text: &str) -> Option<NodeId> {
 }
 
 /// Finds a node by id, or by hostname if that is unique.
-fn named(state: &State, text: &str) -> Result<NodeId, Status> {
+pub(super) fn named(state: &State, text: &str) -> Result<NodeId, Status> {
     let id = id(text);
     if let Some(known) = id.filter(|id| state.node(*id).is_some()) {
         return Ok(known);

@@ -26,6 +26,7 @@ pub(super) fn rejected(rejection: &Rejection) -> Status {
         | Rejection::NoRollout { .. }
         | Rejection::NodeInUse { .. }
         | Rejection::NodeRemoved(_)
+        | Rejection::WrongState(_)
         | Rejection::FromFuture { .. }
         | Rejection::TooNew { .. }
         | Rejection::WrongSecret(_)

@@ -89,7 +89,7 @@ impl Api {
                 }
             }
             if let Some(known) = state.server(id) {
-                server.hostname.clone_from(&known.info.hostname);
+                state.server_name(known).clone_into(&mut server.hostname);
                 server.address.clone_from(&known.info.peers);
                 server.operators.clone_from(&known.info.operators);
                 server.version.clone_from(&known.info.program);
@@ -163,6 +163,9 @@ impl Api {
         if id == self.raft.id() {
             return match self.raft.hand_over().await {
                 Some(next) => Err(not_leading(&format!("server {} leads now", next.id))),
+                None if self.raft.leadership().borrow().leading().is_none() => {
+                    Err(not_leading(&"an election is under way"))
+                }
                 None => Err(not_now("this server is the leader, and no other server took over; try again")),
             };
         }
@@ -187,7 +190,10 @@ fn not_now(why: &str) -> Status {
 fn named(state: &State, text: &str) -> Result<ServerId, Status> {
     let fits = |server: &&std::sync::Arc<crate::engine::model::Server>| {
         let id = server.info.id.to_string();
-        id == text || server.info.hostname == text || text.len() >= 4 && id.starts_with(text)
+        id == text
+            || server.info.hostname == text
+            || state.server_name(server) == text
+            || text.len() >= 4 && id.starts_with(text)
     };
     let found: Vec<ServerId> = state.servers().filter(fits).map(|server| server.info.id).collect();
     match found[..] {

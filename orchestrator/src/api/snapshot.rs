@@ -43,7 +43,7 @@ pub(super) fn snapshot(
         nodes: state
             .nodes()
             .zip(overlay_nodes(state))
-            .map(|(n, overlay)| node_view(n, overlay.reached_by(), &ledger))
+            .map(|(n, overlay)| node_view(state, n, overlay.reached_by(), &ledger, wall))
             .collect(),
         volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v)).collect(),
         servers,
@@ -141,12 +141,13 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
         state: judged.state.to_string(),
         reason: judged.reason,
         created_at_unix_ms: task.created_at.0,
+        moving: crate::engine::moves::cause(state, service, task).is_some(),
     }
 }
 
-fn node_view(node: &Node, tunnel: String, ledger: &FreeCapacity) -> v1::Node {
+fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, wall: Wall) -> v1::Node {
     let id: NodeId = node.info.id;
-    let judged = explain::node::judge(node);
+    let judged = explain::node::judge(state, node, wall);
     let reserved: Reservations = ledger.reserved(id);
     v1::Node {
         info: Some((&*node.info).into()),
@@ -167,6 +168,8 @@ fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
     let slot = volume.key.slot();
     let word = match (volume.removing, state.is_volume_used(volume)) {
         (true, _) => VolumeState::Removing,
+        _ if volume.locked_until.is_some() => VolumeState::Locked,
+        _ if volume.abandoned => VolumeState::Abandoned,
         (false, true) => VolumeState::InUse,
         (false, false) => VolumeState::Idle,
     };
@@ -177,6 +180,9 @@ fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
         docker_name: volume.docker_name.clone(),
         state: word.to_string(),
         created_at_unix_ms: volume.created_at.0,
+        mounted: state
+            .tasks_on(volume.key.node)
+            .any(|t| !t.is_complete() && state.volumes_of(t).any(|v| v.key == volume.key)),
         service: slot.as_ref().map(|(service, ..)| service.into()),
         slot: slot.as_ref().map_or(0, |(_, slot, _)| slot.0),
         path: slot.map(|(.., path)| path.to_owned()).unwrap_or_default(),

@@ -38,6 +38,7 @@ impl Tasks for Api {
     type AttachStream = Outputs;
     type CopyInStream = Outputs;
     type CopyOutStream = Outputs;
+    type CopyVolumeStream = Outputs;
     type PortForwardStream = Outputs;
 
     async fn exec(&self, request: Inputs) -> Answer<Outputs> {
@@ -62,6 +63,10 @@ impl Tasks for Api {
 
     async fn copy_out(&self, request: Inputs) -> Answer<Outputs> {
         self.open_in_task(request, |a| if let Action::CopyOut(copy) = a { Some(copy.path.clone()) } else { None }).await
+    }
+
+    async fn copy_volume(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_volume(request).await.map(Response::new)
     }
 
     async fn port_forward(&self, request: Inputs) -> Answer<Outputs> {

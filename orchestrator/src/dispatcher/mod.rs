@@ -7,6 +7,7 @@ mod deregistration;
 mod session;
 pub mod sessions;
 mod streams;
+mod task_leases;
 
 use proto::id::{BlobDigest, NodeId, SessionId};
 use proto::revision::Revision;

@@ -38,6 +38,7 @@ enum Report {
     Statuses(v1::StatusBatch),
     Conditions(v1::NodeConditions),
     Fingerprint(v1::NodeInfo),
+    Leases(v1::RenewLeases),
 }
 
 type Outgoing = Pin<Box<dyn Stream<Item = Result<v1::ServerMessage, Status>> + Send>>;
@@ -311,6 +312,9 @@ impl Session {
                 self.door.switchboard.answer_images(self.node, answers);
                 return Ok(());
             }
+            // Renewals must not fill the queue while the disk is slow.
+            FromAgent::RenewLeases(_) if reports.capacity() < REPORTS_WAITING / 2 => return Ok(()),
+            FromAgent::RenewLeases(asked) => Report::Leases(asked),
             FromAgent::Statuses(batch) => Report::Statuses(batch),
             FromAgent::Conditions(conditions) => Report::Conditions(conditions),
             FromAgent::Fingerprint(info) => Report::Fingerprint(info),
@@ -325,6 +329,12 @@ impl Session {
                 Report::Statuses(batch) => self.take_statuses(batch).await,
                 Report::Conditions(conditions) => self.take_conditions(conditions).await,
                 Report::Fingerprint(info) => self.take_fingerprint(info).await,
+                Report::Leases(asked) => {
+                    if let Some(leases) = super::task_leases::renew(&self.door.raft, self.node, asked).await {
+                        self.send(ToAgent::Leases(leases)).await;
+                    }
+                    Ok(())
+                }
             };
             if let Err(problem) = logged {
                 tracing::warn!(node = %self.node, problem, "agent's report refused");
@@ -337,6 +347,8 @@ impl Session {
     async fn take_conditions(&self, conditions: v1::NodeConditions) -> Result<(), String> {
         let mut conditions = NodeConditions::try_from(conditions).map_err(|e| e.to_string())?;
         if self.door.state.borrow().version() < NETWORK_CONDITIONS {
+            conditions.disk_problem.clear();
+            conditions.certificate_problem.clear();
             conditions.network_problem.clear();
             conditions.network_repair.clear();
         }

@@ -69,6 +69,15 @@ impl Forward {
         }
     }
 
+    /// Resolves when another server than the one at `address` leads. A leader that is cut off closes no connection.
+    async fn replaced(mut self, address: String) -> Status {
+        let _ = self
+            .leadership
+            .wait_for(|l| l.leading().is_some() || l.leader().is_some_and(|p| p.address != address))
+            .await;
+        Status::unavailable("another server leads now; ask again")
+    }
+
     /// Resolves when this server does not lead in this term any more.
     async fn no_longer(self, term: RaftTerm) -> Status {
         let mut leadership = self.leadership.clone();
@@ -232,8 +241,12 @@ where
             }
         },
         Ok(Leader::There(address)) => {
-            match relay::pass(&forward.peers, &address, request, route == CallRoute::LeaderStream).await {
-                Ok(response) => Ok(response),
+            let passed = tokio::select! {
+                passed = relay::pass(&forward.peers, &address, request, route == CallRoute::LeaderStream) => passed,
+                status = forward.clone().replaced(address.clone()) => return Ok(status.into_http()),
+            };
+            match passed {
+                Ok(response) => Ok(response.map(|body| RevocableBody::response(body, forward.replaced(address)))),
                 Err(problem) => Ok(Status::unavailable(format!("the leader cannot be reached: {problem}")).into_http()),
             }
         }

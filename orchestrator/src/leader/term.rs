@@ -20,12 +20,15 @@ pub enum LeaseEvent {
     Heard(NodeId),
     /// The node's connection closed.
     Closed(NodeId),
+    /// The server on the node's host has not answered since the election, nor has the host refused a connection.
+    HostGone(NodeId),
 }
 
 /// The leader's in-memory state for one term: node leases, and timestamps for detecting its own stalls.
 #[derive(Debug, Clone)]
 pub struct LeaderTerm {
     leases: Leases,
+    began: Time,
     /// When the next round is due.
     expected: Time,
     /// When the last plan was made.
@@ -53,7 +56,7 @@ pub fn raised(state: &State, own: ServerId) -> Option<Command> {
 
 impl LeaderTerm {
     pub fn begin(state: &State, now: Time) -> LeaderTerm {
-        LeaderTerm { leases: Leases::new_term(state, now), expected: now, proposed: now }
+        LeaderTerm { leases: Leases::new_term(state, now), began: now, expected: now, proposed: now }
     }
 
     /// Runs one reconcile round. After proposing a non-empty plan, call `proposed` and start the next round at once.
@@ -82,7 +85,8 @@ impl LeaderTerm {
     pub fn take(&mut self, event: LeaseEvent, now: Time) {
         match event {
             LeaseEvent::Heard(node) => self.leases.heard(node, now),
-            LeaseEvent::Closed(node) => self.leases.closed(node, now, false),
+            LeaseEvent::Closed(node) => self.leases.closed(node, now),
+            LeaseEvent::HostGone(node) => self.leases.withdraw_allowance(node, self.began, now),
         }
     }
 
@@ -94,9 +98,10 @@ impl LeaderTerm {
 // === impl LeaseEvent ===
 
 impl LeaseEvent {
-    /// Whether the event needs an immediate round: only a heartbeat from a node that is not up does.
+    /// Whether the event needs an immediate round: it may change whether a node is up.
     pub fn wakes(self, state: &State) -> bool {
         matches!(self, LeaseEvent::Heard(node) if state.node(node).is_none_or(|n| !n.is_up()))
+            || matches!(self, LeaseEvent::HostGone(_))
     }
 }
 

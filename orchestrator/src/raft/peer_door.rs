@@ -100,9 +100,10 @@ impl PeerDoor {
             return Err(TransportError::Unreachable { to: self.id, cause });
         }
         tokio::time::sleep((self.lease + LEASE_MARGIN).saturating_sub(self.heard.silence())).await;
-        for _ in 0..ATTEMPTS {
+        for attempt in 1..=ATTEMPTS {
             self.raft.trigger().elect().await.map_err(|e| self.stopped(e))?;
-            tokio::time::sleep(ATTEMPT_PAUSE).await;
+            // Each attempt voids the votes of the one before, so busy voters need more time.
+            tokio::time::sleep(ATTEMPT_PAUSE * attempt).await;
             if self.raft.metrics().borrow().state == ServerState::Leader {
                 return Ok(());
             }

@@ -50,7 +50,13 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
             continue;
         }
         let answer_within = Duration::from_millis(timing.heartbeat_ms);
-        let yes = ask_all(&transport, &standing, PreVote { last: log.last() }, answer_within).await;
+        let asked = Instant::now();
+        let yes = ask_all(&transport, &standing, own, PreVote { last: log.last() }, answer_within).await;
+        // Another server won meanwhile; an election now would only depose it.
+        if heard.silence() < asked.elapsed() {
+            patience = timing.patience();
+            continue;
+        }
         if has_majority(&standing.quorums, own, &yes) {
             tracing::info!(silent_ms = heard.silence().as_millis(), "no leader: starting an election");
             if raft.trigger().elect().await.is_err() {
@@ -86,6 +92,7 @@ async fn look(raft: &Raft, own: u64) -> Result<ElectionView, Fatal<u64>> {
 async fn ask_all(
     transport: &Arc<dyn Transport>,
     standing: &ElectionView,
+    own: u64,
     question: PreVote,
     within: Duration,
 ) -> BTreeSet<u64> {
@@ -98,6 +105,10 @@ async fn ask_all(
     while let Some(answer) = asked.join_next().await {
         if let Ok((id, Ok(true))) = answer {
             yes.insert(id);
+        }
+        // Do not wait for the server whose silence is the reason for all this.
+        if has_majority(&standing.quorums, own, &yes) {
+            break;
         }
     }
     yes

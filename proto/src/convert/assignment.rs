@@ -100,6 +100,7 @@ impl From<&Assignment> for v1::Assignment {
             drain_max_ms: a.drain_max_ms,
             slot_volumes: a.slot_volumes.clone().into_iter().collect(),
             ready_within_ms: Some(a.ready_within_ms),
+            fenced: a.fenced,
             depends_on: texts(&a.depends_on),
         }
     }
@@ -126,6 +127,7 @@ impl TryFrom<v1::Assignment> for Assignment {
             drain_max_ms: w.drain_max_ms,
             slot_volumes: w.slot_volumes.into_iter().collect(),
             ready_within_ms: w.ready_within_ms.unwrap_or(UPDATE_DEADLINE_DEFAULT_MS),
+            fenced: w.fenced,
             depends_on: parsed_list("depends_on", &w.depends_on)?.into_iter().collect(),
         })
     }

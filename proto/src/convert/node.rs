@@ -25,6 +25,8 @@ mirror!(NodeConditions {
     forwards: list,
     strangers: list,
     removed_volumes: same,
+    disk_problem: same,
+    certificate_problem: same,
     network_problem: same,
     network_repair: same,
 });

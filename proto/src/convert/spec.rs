@@ -9,14 +9,16 @@ use super::{ConvertError, parsed, port, required, texts};
 use crate::id::ServiceName;
 use crate::limits::DRAIN_DEFAULT_MS;
 use crate::spec::{
-    Connectivity, Constraint, ContainerSpec, Dependency, DependencyCondition, EndpointMode, ExposedPort, FailureAction,
-    HealthCheck, HealthSpec, NetworkAttachment, PlacementSpec, PortMode, PortRange, PortSpec, Probe, ProjectSpec,
-    Protocol, Reservations, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdateSpec, VolumeSpec,
+    Connectivity, Constraint, ContainerSpec, Dependency, DependencyCondition, EndpointMode, ExposedPort, Failover,
+    FailureAction, HealthCheck, HealthSpec, NetworkAttachment, OnLost, PlacementSpec, PortMode, PortRange, PortSpec,
+    Probe, ProjectSpec, Protocol, Reservations, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdateSpec,
+    VolumeSpec,
 };
 use crate::v1;
 
 enumeration!(Protocol { Tcp, Udp });
 enumeration!(EndpointMode { Vip, Dnsrr });
+enumeration!(OnLost { Replace, Wait, Fence });
 enumeration!(PortMode { Ingress, Host });
 enumeration!(ServiceMode { Replicated, Global });
 enumeration!(UpdateOrder { StartFirst, StopFirst });
@@ -42,9 +44,11 @@ mirror!(ServiceSpec {
     labels: same,
     drain_ms: via(drain_to, drain_from),
     drain_fixed: same,
+    failover: part,
     links: via(links_to, links_from),
     connectivity: message_if,
 });
+mirror!(Failover { on_lost: word_if, lost_after_ms: same });
 mirror!(Connectivity { endpoint_mode: word_or_default, networks: map });
 mirror!(NetworkAttachment { name: same, external: same, internal: same, subnet: text_if, ipv4_address: text_if });
 mirror!(UpdateSpec {

@@ -308,6 +308,7 @@ fn service() -> ServiceSpec {
             .into(),
         }),
         drain_fixed: true,
+        failover: crate::spec::Failover { on_lost: Some(crate::spec::OnLost::Fence), lost_after_ms: Some(7_000) },
         links: BTreeMap::from([("mysql".to_owned(), "db".parse().expect("name"))]),
     }
 }
@@ -340,6 +341,7 @@ fn set() -> AssignmentSet {
         drain_max_ms: 12,
         slot_volumes: BTreeMap::from([("/data".to_owned(), "shop_db-2_data-1".to_owned())]),
         ready_within_ms: 12,
+        fenced: true,
         depends_on: ["db".parse().expect("name")].into(),
     };
     AssignmentSet {
@@ -460,6 +462,8 @@ fn conditions() -> NodeConditions {
         removed_volumes: vec!["shop_old".to_owned()],
         network_problem: "a firewall".to_owned(),
         network_repair: "routes".to_owned(),
+        disk_problem: "full".to_owned(),
+        certificate_problem: "expires".to_owned(),
     }
 }
 

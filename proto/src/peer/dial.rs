@@ -24,6 +24,8 @@ use crate::identity::server_name;
 
 /// Time for one address to accept a connection and shake hands.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// Time after which the next address is tried beside one that has not answered yet.
+const NEXT_AFTER: Duration = Duration::from_millis(300);
 
 /// How the client verifies the server's certificate.
 #[derive(Debug, Clone)]
@@ -182,20 +184,28 @@ impl Dial {
         let first = self.next.load(Ordering::Relaxed);
         let mut problems = Vec::new();
         let addresses = self.addresses();
-        for offset in 0..addresses.len() {
-            let at = (first + offset) % addresses.len();
-            // Advance first, so that if this attempt is cancelled the next one starts elsewhere.
-            self.next.store(at + 1, Ordering::Relaxed);
-            let one = connect_one(&addresses[at], config.clone(), name.clone());
-            match tokio::time::timeout(CONNECT_WITHIN, one).await {
-                Ok(Ok(stream)) => {
+        let mut untried = (0..addresses.len()).map(|offset| (first + offset) % addresses.len());
+        let mut attempts = tokio::task::JoinSet::new();
+        loop {
+            if let Some(at) = untried.next() {
+                // Advance first, so that if this attempt is cancelled the next one starts elsewhere.
+                self.next.store(at + 1, Ordering::Relaxed);
+                let (address, config, name) = (addresses[at].clone(), config.clone(), name.clone());
+                attempts.spawn(async move {
+                    (at, tokio::time::timeout(CONNECT_WITHIN, connect_one(&address, config, name)).await)
+                });
+            }
+            let Ok(ended) = tokio::time::timeout(NEXT_AFTER, attempts.join_next()).await else { continue };
+            match ended.transpose()? {
+                Some((at, Ok(Ok(stream)))) => {
                     self.next.store(at, Ordering::Relaxed);
                     return Ok(stream);
                 }
-                Ok(Err(error)) => problems.push(format!("{}: {}", addresses[at], explain(&error))),
-                Err(_) => {
+                Some((at, Ok(Err(error)))) => problems.push(format!("{}: {}", addresses[at], explain(&error))),
+                Some((at, Err(_))) => {
                     problems.push(format!("{}: no answer within {} s", addresses[at], CONNECT_WITHIN.as_secs()));
                 }
+                None => break,
             }
         }
         Err(io::Error::other(problems.join("; ")))

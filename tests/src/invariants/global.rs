@@ -2,6 +2,7 @@
 //! goes. Restates from the manifest's side which nodes those are; that each of them has one in the end is `end`'s.
 
 use orchestrator::engine::model::{Node, Service};
+use orchestrator::engine::moves::is_vacated;
 use orchestrator::engine::plan::Change;
 use orchestrator::engine::{Command, State};
 use proto::id::{NodeId, Slot, TaskId};
@@ -114,6 +115,6 @@ pub(crate) fn wanted(state: &State, service: &Service) -> BTreeMap<Slot, Option<
     if !is_global(service) {
         return (1..=service.spec.replicas).map(|n| (Slot(n), None)).collect();
     }
-    let nodes = state.nodes().filter(|n| n.is_up() && may_be(service, n));
+    let nodes = state.nodes().filter(|n| n.is_up() && may_be(service, n) && !is_vacated(state, n));
     nodes.map(|n| (slot_on(n), Some(n.info.id))).collect()
 }

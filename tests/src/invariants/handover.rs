@@ -104,7 +104,11 @@ impl Handover {
         let is_current = task.spec_hash == service.spec_hash;
         if is_current {
             let twin = others().any(|t| t.spec_hash == service.spec_hash);
-            return if twin { Ok(()) } else { Err(format!("{} is as wanted, serves, and is stopped", task.id)) };
+            return if twin || super::serving::moves_stopping_first(state, service, task) {
+                Ok(())
+            } else {
+                Err(format!("{} is as wanted, serves, and is stopped", task.id))
+            };
         }
         let monitor_ms = service.policy().monitor_ms;
         let lasts = |t: &Task| {

@@ -10,8 +10,8 @@ use super::Promise;
 use crate::sim::World;
 use crate::sim::event::Fact;
 
-/// Time for a leader to end the elder, in milliseconds: two plans, with a slow disk.
-const HANDOVER_MS: u64 = 6_000;
+/// Time for a leader to end one of them, in milliseconds: a probation or a `monitor`, and two plans with a slow disk.
+const HANDOVER_MS: u64 = 5_000 + 6_000;
 
 #[derive(Debug, Default)]
 pub(super) struct OneReady {

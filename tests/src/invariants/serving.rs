@@ -37,6 +37,7 @@ impl Promise for Serving {
             let Some(task) = before.task(*id).filter(|t| t.is_satisfied()) else { continue };
             let Some(service) = before.service(&task.service) else { continue };
             let goes = service.removing
+                || moves_stopping_first(before, service, task)
                 || prepared_for(before, service, task.slot).next().is_some()
                 || !is_wanted_there(before, service, task);
             if goes || serves(before, &task.service, task.slot, &stops) {
@@ -46,6 +47,12 @@ impl Promise for Serving {
         }
         Ok(())
     }
+}
+
+/// It was asked to leave its node, and may not run beside its replacement.
+pub(super) fn moves_stopping_first(state: &State, service: &Service, task: &Task) -> bool {
+    let leaves = task.move_to.is_some() || state.node(task.node).is_some_and(|node| node.draining);
+    leaves && service.policy().order == Some(proto::spec::UpdateOrder::StopFirst)
 }
 
 /// Its slot is to have a task, there.

@@ -39,6 +39,8 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "back-delay" => spec.rollback.delay_ms = ms(value)?,
             "back-on-failure" if value == "pause" => spec.rollback.on_failure = FailureAction::Pause,
             "back-order" if value == "stop-first" => spec.rollback.order = Some(UpdateOrder::StopFirst),
+            "on-lost" => spec.failover.on_lost = serde_json::from_value(value.into()).map_err(|e| e.to_string())?,
+            "lost-after" => spec.failover.lost_after_ms = Some(ms(value)?),
             "drain" => spec.drain_ms = ms(value)?,
             "check" => spec.health = HealthSpec::Check(check(ms(value)?)),
             "privileged" => container.isolation.privileged = parse(value)?,

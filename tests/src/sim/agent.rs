@@ -572,6 +572,8 @@ impl World {
             removed_volumes: body.memory.removed_volumes(),
             network_problem: String::new(),
             network_repair: String::new(),
+            disk_problem: String::new(),
+            certificate_problem: String::new(),
         }
     }
 

@@ -31,11 +31,23 @@ pub struct Request {
 impl World {
     /// An operator thinks of something.
     pub(super) fn request(&mut self) {
+        self.service_hosts();
         let command = self.next_command();
         self.ask_for(command);
         let mean = self.params.request_every_ms;
         let pause = self.rng.range(mean / 4, mean * 2);
         self.after(pause, Event::Request);
+    }
+
+    /// Now and then a node is drained or activated, or tasks are rebalanced.
+    fn service_hosts(&mut self) {
+        let nodes: Vec<_> = self.state.nodes().map(|node| (node.info.id, node.draining)).collect();
+        let Some((node, draining)) = self.rng.pick(&nodes).copied().filter(|_| nodes.len() > 1) else { return };
+        if self.rng.chance(if draining { 600 } else { 150 }) {
+            self.ask_for(Command::DrainNode { node, draining: !draining });
+        } else if self.rng.chance(200) {
+            self.ask_for(Command::Rebalance { moves: orchestrator::engine::rebalance::plan(&self.state, None) });
+        }
     }
 
     /// Everything is to go.
@@ -231,6 +243,9 @@ impl World {
             service.reservations = Reservations { cpu_millis: self.rng.range(1, 8) * 100, memory_bytes: 0 };
         }
         (service.update, service.rollback) = (self.policy(), self.policy());
+        if service.mode == ServiceMode::Replicated && self.rng.chance(150) {
+            service.failover.lost_after_ms = Some(self.rng.range(3, 20) * 1_000);
+        }
         service.drain_ms = self.rng.range(0, 3) * 1_000;
         service.restart = match self.rng.range(0, 9) {
             0 => RestartPolicy::No,

@@ -114,6 +114,14 @@ impl ContainerAccess for DockerRuntime {
         .await
     }
 
+    async fn volume_dir(
+        &self,
+        name: &str,
+        create: Option<&std::collections::BTreeMap<String, String>>,
+    ) -> Result<std::path::PathBuf, RuntimeError> {
+        self.idle_volume_dir(name, create).await
+    }
+
     async fn read_archive(&self, container: &str, path: &str) -> Result<ByteStream, RuntimeError> {
         let options = Some(DownloadFromContainerOptions { path: path.to_owned() });
         self.call(COPY, Object::Container(container), self.deadlines().look, |docker| async move {

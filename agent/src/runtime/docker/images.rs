@@ -38,6 +38,16 @@ impl DockerRuntime {
         })
     }
 
+    pub(super) async fn engine_ping(&self) -> Result<(), RuntimeError> {
+        let ping = |docker: bollard::Docker| async move { docker.ping().await };
+        self.call("ping", Object::Engine, self.deadlines().look_within_list, ping).await.map(drop)
+    }
+
+    pub(super) async fn engine_dir(&self) -> Option<std::path::PathBuf> {
+        let info = |docker: bollard::Docker| async move { docker.info().await };
+        Some(self.call(INFO, Object::Engine, self.deadlines().look, info).await.ok()?.docker_root_dir?.into())
+    }
+
     pub(super) async fn image_info(&self, reference: &str) -> Result<Option<ImageInfo>, RuntimeError> {
         match self.image_inspected(reference).await {
             Ok(inspected) => Ok(Some(image::info(inspected))),

@@ -56,4 +56,4 @@ pub const SECRET: NotYet = &[
 ];
 
 /// Unsupported keys in a service's `x-wherry`.
-pub const X_WHERRY: NotYet = &[("fence_lease", "remove it"), ("on_lost", "remove it")];
+pub const X_WHERRY: NotYet = &[("fence_lease", "write `lost_after`, which is the lease of `on_lost: fence`")];

@@ -74,6 +74,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         rollback: deploy.updates.rollback,
         drain_ms: drain_ms.unwrap_or(DRAIN_DEFAULT_MS),
         drain_fixed: drain_ms == Some(DRAIN_DEFAULT_MS),
+        failover: own.failover,
         links: naming::links(cx, &mut keys, declared),
         connectivity: Some(Connectivity { endpoint_mode: deploy.endpoint_mode, networks: joined.settings }),
         networks: joined.names.keys().cloned().collect(),

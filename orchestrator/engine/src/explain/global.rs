@@ -58,6 +58,9 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
     if let Err(refusal) = filter::may_hold(&service.spec, node) {
         return Some(format!("no task wanted: {refusal}"));
     }
+    if node.draining {
+        return Some("no task wanted: the node is drained".to_owned());
+    }
     if !node.is_up() {
         return Some("no task wanted: the node is lost".to_owned());
     }
@@ -92,6 +95,7 @@ pub(super) fn not_asked_for(state: &State, service: &Service, set: &SlotSet, slo
     let host = &node.info.hostname;
     let (cause, next) = match filter::may_hold(&service.spec, node) {
         Err(refusal) => (format!("{host} is not eligible: {refusal}"), "it gets a task as soon as that changes"),
+        Ok(()) if node.draining => (format!("{host} is drained"), "it gets a task after `ctl node activate`"),
         Ok(()) => (format!("{host} is lost"), "it gets a task as soon as its node is back"),
     };
     Some(Explanation { now: format!("{name} is not asked for"), cause, next: next.to_owned(), detail: Vec::new() })

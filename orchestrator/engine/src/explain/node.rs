@@ -3,28 +3,43 @@
 //! Pure. Uses the scheduler's own filters, as `unplaced` does. Called by `api`.
 
 use proto::id::{NodeId, ProjectName};
+use proto::limits::LEASE_MS;
 use proto::revision::Wall;
 use proto::states::{NodeState, TaskState};
 use std::collections::BTreeMap;
 
 use super::{AS_ASKED, Explanation, Judgement, global, port_problem_of, word};
-use crate::model::{Node, Reachability, Service, Task};
+use crate::model::{Brake, Node, Reachability, Service, Task};
+use crate::moves;
 use crate::placement::FreeCapacity;
 use crate::placement::filter::{self, Bytes, Cpus};
 use crate::state::State;
-use crate::words::ago;
+use crate::words::{ago, span};
 
 /// Maximum detail lines per section.
 const LINES_MAX: usize = 20;
 
 /// A node's status and reason.
-pub fn judge(node: &Node) -> Judgement<NodeState> {
-    match node.reachability {
-        Reachability::Down { .. } => word(NodeState::Down, "silent for longer than its lease"),
-        Reachability::Up if node.conditions.engine_problem.is_empty() => {
-            word(NodeState::Ready, node.conditions.network_problem.clone())
-        }
-        Reachability::Up => word(NodeState::Degraded, node.conditions.engine_problem.clone()),
+pub fn judge(state: &State, node: &Node, wall: Wall) -> Judgement<NodeState> {
+    let (id, conditions) = (node.info.id, &node.conditions);
+    if let Reachability::Down { since_wall, .. } = node.reachability {
+        let more = match node.brake {
+            _ if state.is_node_revoked(id) => "; it is revoked: join it again with a fresh token".to_owned(),
+            Brake::On => format!("; {}", super::lost::brake()),
+            _ if node.draining => "; it is drained".to_owned(),
+            Brake::Off | Brake::Overridden => String::new(),
+        };
+        let silence = span(wall.0.saturating_sub(since_wall.0) + LEASE_MS);
+        return word(NodeState::Down, format!("no sign of life for {silence}{more}"));
+    }
+    if let Some(problem) = [&conditions.engine_problem, &conditions.disk_problem].into_iter().find(|p| !p.is_empty()) {
+        return word(NodeState::Degraded, problem);
+    }
+    match node.draining.then(|| moves::active_on(state, id).count()) {
+        Some(0) => word(NodeState::Drained, ""),
+        Some(left) => word(NodeState::Draining, format!("tasks left: {left}")),
+        None if conditions.network_problem.is_empty() => word(NodeState::Ready, &conditions.certificate_problem),
+        None => word(NodeState::Ready, &conditions.network_problem),
     }
 }
 
@@ -32,14 +47,20 @@ pub fn judge(node: &Node) -> Judgement<NodeState> {
 pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let node = state.node(id)?;
     let host = &node.info.hostname;
-    let judged = judge(node);
+    let judged = judge(state, node, wall);
     let mut tasks: Vec<&Task> = state.tasks_on(id).map(|t| &**t).collect();
     tasks.sort_by_key(|t| (&t.service, t.slot, t.id));
     let now = format!("{host} is {}{}; {}", judged.state, since(state, node, wall), held(&tasks));
     let (cause, next) = match (node.reachability, node.conditions.engine_problem.as_str()) {
-        (Reachability::Down { since_wall, .. }, _) => (
-            format!("its agent was silent for longer than its lease, {}", ago(since_wall, wall)),
-            format!("{}; {}", next_of_lost(state, host, &tasks), super::if_gone(host)),
+        (Reachability::Down { .. }, _) => {
+            (judged.reason, format!("{}; {}", next_of_lost(state, host, &tasks), super::if_gone(host)))
+        }
+        (Reachability::Up, "") if judged.state == NodeState::Degraded => {
+            (judged.reason, "it gets no new tasks until it has room; those that do not serve move elsewhere".to_owned())
+        }
+        (Reachability::Up, "") if node.draining => (
+            "an operator asked for that with `ctl node drain`".to_owned(),
+            format!("it gets no tasks until `ctl node activate {host}`"),
         ),
         (Reachability::Up, "") => (
             format!("its agent is connected and its Docker Engine answers; {}", load(state, node)),
@@ -52,6 +73,8 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     };
     let mut detail = running(state, &tasks);
     detail.extend(conditions(node));
+    detail.extend(Some(node.conditions.certificate_problem.clone()).filter(|p| !p.is_empty()));
+    detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));
     let next = match port_problem_of(node) {
         Some(problem) if node.is_up() && next == AS_ASKED => {
@@ -60,6 +83,19 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         _ => next,
     };
     Some(Explanation { now, cause, next, detail })
+}
+
+/// One line for each task that has not left a draining or lost node, and has a reason.
+fn held_back(state: &State, node: &Node) -> Vec<String> {
+    let line = |task: &Task, why: String| format!("{}.{}: {why}", task.service, task.slot);
+    let lines = if node.draining {
+        let noted = moves::forecast(state, node.info.id).into_iter().filter(|f| !f.note.is_empty());
+        noted.filter_map(|f| Some(line(state.task(f.task)?, f.note))).collect()
+    } else {
+        let free = moves::active_on(state, node.info.id).filter(|(s, t)| t.is_wanted() && !state.is_bound(s, t));
+        free.filter_map(|(service, task)| Some(line(task, super::lost::held(state, service, task)?))).collect()
+    };
+    capped(lines, "see `ctl ps`")
 }
 
 /// Says when the node joined or last came back; empty if it is down.
@@ -95,6 +131,7 @@ fn load(state: &State, node: &Node) -> String {
 fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
     let is_global = |t: &Task| state.service(&t.service).is_some_and(|s| s.is_global());
     let is_bound = |t: &Task| state.service(&t.service).is_some_and(|s| state.is_bound(s, t));
+    let is_held = |t: &Task| state.service(&t.service).is_some_and(|s| super::lost::held(state, s, t).is_some());
     let waits = tasks.iter().filter(|t| t.is_wanted() && (is_bound(t) || is_global(t))).count();
     let because = match tasks.iter().any(|t| t.is_wanted() && is_global(t)) {
         true => "their volumes are there, or they belong to global services",
@@ -103,6 +140,7 @@ fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
     let moves = tasks.iter().filter(|t| t.is_wanted()).count() - waits;
     match (moves, waits) {
         (0, 0) => format!("nothing waits for it; {host} is used again once its agent reconnects"),
+        (_, 0) if tasks.iter().any(|t| is_held(t)) => "its tasks are replaced on other nodes, but see below".to_owned(),
         (_, 0) => "its tasks are replaced on other nodes as soon as one can hold them".to_owned(),
         (0, _) => format!("its tasks wait until {host} is back, because {because}"),
         _ => format!("its tasks are replaced on other nodes, except for {waits}, because {because}"),

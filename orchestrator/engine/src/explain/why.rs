@@ -241,14 +241,15 @@ fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskStat
             "it keeps running; fix the command and apply again".to_owned()
         }
         (TaskState::Unhealthy, _) => of_unhealthy(service, of),
-        (TaskState::Lost, _) if service.is_global() => {
+        (TaskState::Lost, _) if !of.is_wanted() => "its container is removed when its node returns".to_owned(),
+(TaskState::Lost, _) if service.is_global() => {
             "it waits for its node: a global service's tasks do not move".to_owned()
         }
         (TaskState::Lost, _) if state.is_bound(service, of) => {
-            "it waits for its node, because its volume is there; with `ctl node remove` it starts elsewhere with an empty one"
+            "it waits for its node, because its volume is there; with `ctl volume abandon` it starts elsewhere with an empty one"
                 .to_owned()
         }
-        (TaskState::Lost, _) => "it is replaced on another node as soon as one can hold it".to_owned(),
+        (TaskState::Lost, _) => super::lost::held(state, service, of).unwrap_or_else(|| "it is replaced on another node as soon as one can hold it".to_owned()),
         (TaskState::Stopping, _) => {
             format!("it is killed if it has not ended {} after the signal", span(of.container.stop_grace_ms))
         }

@@ -35,6 +35,31 @@ pub struct Node {
     /// The revision that last changed `labels`; 0 if none has.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labelled: Revision,
+    /// An operator wants it empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub draining: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub brake: Brake,
+    /// When it last came back after being lost.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub returned: Option<Time>,
+    /// When to look whether tasks of other nodes should move here.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub refill_at: Option<Time>,
+    /// When the leases of its fenced tasks were last renewed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub leases_renewed: Time,
+}
+
+/// Whether the replacement of a lost node's tasks is held back, because most nodes fell silent with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum Brake {
+    #[default]
+    Off,
+    On,
+    /// An operator has confirmed the loss: `lost_after` is not waited for either.
+    Overridden,
 }
 
 /// Lease extension after an agent's connection closes, long enough for the agent to restart.
@@ -56,6 +81,13 @@ pub enum Reachability {
 impl Node {
     pub fn is_up(&self) -> bool {
         self.reachability == Reachability::Up
+    }
+
+    pub fn down_since(&self) -> Option<Time> {
+        match self.reachability {
+            Reachability::Up => None,
+            Reachability::Down { since, .. } => Some(since),
+        }
     }
 
     /// The value of a label: an operator's, else its agent's own.

@@ -74,6 +74,7 @@ impl Service {
     /// The old and new container would conflict over a host port or a writable volume.
     pub fn stop_first(&self) -> Option<StopFirst> {
         match (self.spec.collision(), self.policy().order) {
+            _ if self.spec.failover.lease_ms().is_some() => Some(StopFirst::Fenced),
             (Some(Collision::Volume(volume)), _) => Some(StopFirst::Volume { volume }),
             (Some(Collision::HostPort(port)), _) => Some(StopFirst::HostPort { port }),
             (_, Some(UpdateOrder::StopFirst)) => Some(StopFirst::Asked),
@@ -122,6 +123,9 @@ impl Service {
 pub enum StopFirst {
     /// The manifest says `order: stop-first`.
     Asked,
+    /// The manifest says `on_lost: fence`.
+    // Since version 10.
+    Fenced,
     /// Both tasks would bind the same host port.
     HostPort { port: u16 },
     /// Both tasks would write to the same named volume.
@@ -143,6 +147,7 @@ pub enum StopFirst {
 impl fmt::Display for StopFirst {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            StopFirst::Fenced => write!(f, "`on_lost: fence`"),
             StopFirst::Asked => write!(f, "`order: stop-first`"),
             StopFirst::HostPort { port } => write!(f, "{}", Collision::HostPort(*port)),
             StopFirst::Volume { volume } => write!(f, "{}", Collision::Volume(volume.clone())),
@@ -157,9 +162,14 @@ pub fn replacement_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpe
     proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health))
 }
 
-/// Like `replacement_hash`, but also covers reservations. Used since State version 10.
+/// Like `replacement_hash`, but also covers reservations and the fence. Used since State version 10.
 pub fn whole_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> String {
-    proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health, &spec.reservations))
+    let hash =
+        proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health, &spec.reservations));
+    match spec.failover.lease_ms() {
+        Some(lease_ms) => proto::digest::short_hash(&(hash, lease_ms)),
+        None => hash,
+    }
 }
 
 fn host_ports(spec: &ServiceSpec) -> Vec<&PortSpec> {

@@ -58,6 +58,15 @@ pub struct Task {
     /// While the task is only prepared: the task that it will replace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub succeeds: Option<TaskId>,
+    /// The node on which a rebalancing wants it replaced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub move_to: Option<NodeId>,
+    /// The length of its lease, if its service was fenced when it was created.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lease_ms: Option<u64>,
+    /// Its lease has expired and is never renewed: it does not run, whatever its status says.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fenced_off: bool,
     /// The health check that it was created with.
     pub health: HealthSpec,
 }

@@ -1,8 +1,10 @@
 //! A volume on a node: either a project's named volume or a slot's anonymous volume.
 
 use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
-use proto::revision::{Revision, Uid, Wall};
+use proto::revision::{Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
+
+use super::is_default;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -46,6 +48,12 @@ pub struct Volume {
     pub external: bool,
     /// Its removal was asked for.
     pub removing: bool,
+    /// Its services went on without it. It is kept, and ties nothing to its node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub abandoned: bool,
+    /// It is being copied: no task may have it. The lock ends by itself, in case the operator's ctl has died.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub locked_until: Option<Time>,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,

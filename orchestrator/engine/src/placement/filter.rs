@@ -2,6 +2,7 @@
 
 use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto::needs::{self, Ability, Lack};
+use proto::node::FEATURE_FENCE;
 use proto::spec::{Constraint, MountSource, PortSpec, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,6 +18,13 @@ use crate::state::addresses::has_free_address;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
     Down,
+    Draining,
+    /// The text says which disk.
+    DiskFull(String),
+    /// Its agent cannot fence tasks.
+    NoFence,
+    /// A volume it needs is being copied.
+    VolumeLocked(String),
     /// Its Docker Engine cannot be used.
     Engine(String),
     /// The node does not satisfy a placement constraint.
@@ -140,6 +148,15 @@ pub fn judge(state: &State, ledger: &FreeCapacity, wanted: &TaskRequirements, no
     if ledger.is_lost(id) {
         return Err(Refusal::Down);
     }
+    if node.draining && !wanted.is_global {
+        return Err(Refusal::Draining);
+    }
+    if !node.conditions.disk_problem.is_empty() {
+        return Err(Refusal::DiskFull(node.conditions.disk_problem.clone()));
+    }
+    if wanted.spec.failover.lease_ms().is_some() && !node.info.features.contains(FEATURE_FENCE) {
+        return Err(Refusal::NoFence);
+    }
     may_hold(&wanted.spec, node)?;
     if let Some(lack) = needs::lack(&wanted.spec.container, &wanted.specs, &node.info.features, &[]) {
         return Err(Refusal::Lacks(lack));
@@ -236,11 +253,13 @@ fn volume(
     let mut elsewhere = planned.is_some() && !here;
     for home in state.volumes_named(project, name) {
         if home.key.node != node.info.id {
-            elsewhere = true;
+            elsewhere |= state.ties(home, &wanted.spec);
         } else if home.removing {
             return Err(Refusal::VolumeGoing(name.to_owned()));
+        } else if home.locked_until.is_some() {
+            return Err(Refusal::VolumeLocked(name.to_owned()));
         } else {
-            here = true;
+            here |= !home.abandoned;
         }
     }
     if elsewhere && !here && !wanted.is_global {
@@ -256,6 +275,10 @@ impl Refusal {
     pub fn kind(&self) -> Cow<'static, str> {
         Cow::Borrowed(match self {
             Refusal::Down => "down",
+            Refusal::Draining => "drained",
+            Refusal::DiskFull(_) => "disk",
+            Refusal::NoFence => "fence",
+            Refusal::VolumeLocked(_) => "volume-locked",
             Refusal::Engine(_) => "engine",
             Refusal::Constraint { constraint, .. } => return Cow::Owned(Written(constraint).to_string()),
             Refusal::Platform { .. } => "platform",
@@ -278,6 +301,10 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refusal::Down => write!(f, "it is lost"),
+            Refusal::Draining => write!(f, "it is drained; `ctl node activate` ends that"),
+            Refusal::DiskFull(problem) => write!(f, "{problem}"),
+            Refusal::NoFence => write!(f, "its agent is too old for `on_lost: fence`; upgrade it"),
+            Refusal::VolumeLocked(name) => write!(f, "volume `{name}` is being copied"),
             Refusal::Engine(problem) => write!(f, "its Docker Engine cannot be used: {problem}"),
             Refusal::Constraint { constraint, value } if value.is_empty() => {
                 write!(f, "`{}` is required, the node has no such label", Written(constraint))

@@ -16,6 +16,7 @@ const PLAN_MAX_CHANGES: usize = 2_000;
 
 pub(super) struct Draft<'a> {
     pub(super) state: &'a State,
+    pub(super) now: Time,
     pub(super) placer: Placer<'a>,
     /// The (service, dependency) conditions that this plan records as met.
     pub(super) opened: BTreeSet<(ServiceKey, ServiceName)>,
@@ -23,6 +24,8 @@ pub(super) struct Draft<'a> {
     pub(super) marked: BTreeSet<NodeId>,
     /// Projects that this plan rolls back. Their services are handled by the next plan.
     pub(super) turning: BTreeSet<ProjectName>,
+    /// Services of which this plan stops a task for its lease or volume. The next plan handles their other tasks.
+    pub(super) evicting: BTreeSet<ServiceKey>,
     pub(super) plan: Plan,
 }
 
@@ -32,7 +35,9 @@ impl<'a> Draft<'a> {
     pub(super) fn new(state: &'a State, now: Time) -> Draft<'a> {
         Draft {
             state,
+            now,
             placer: Placer::new(state, now),
+            evicting: BTreeSet::new(),
             opened: BTreeSet::new(),
             marked: BTreeSet::new(),
             turning: BTreeSet::new(),

@@ -1,19 +1,32 @@
-//! Marks nodes down when their lease expires, and up when heartbeats resume.
+//! Marks nodes down when their lease expires, and up when heartbeats resume. Brakes when most fall silent at once.
 
+use proto::limits::HEARTBEAT_MS;
 use proto::revision::Time;
 
 use super::draft::Draft;
+use crate::failover::{self, BRAKE_MS, Hold, PROBATION_MS};
 use crate::lease::Leases;
+use crate::model::{Brake, Node};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
-use crate::state::State;
+use crate::state::{FAILOVER, State};
+
+/// Nodes that are lost within this time of each other fell silent "at once".
+const AT_ONCE_MS: u64 = 10_000;
+/// The leases of nodes that were cut off together end up to a heartbeat apart, and a little jitter.
+const LEASES_APART_MS: u64 = HEARTBEAT_MS + 200;
 
 pub(super) fn pass(draft: &mut Draft<'_>, leases: &Leases, now: Time) {
+    let brake = many_silent(draft.state, leases, now);
     for node in draft.state.nodes() {
         let id = node.info.id;
         let requires = vec![Requires::Node(id, node.modified)];
         match (node.is_up(), leases.is_kept(id, now)) {
             (true, false) => {
+                // First, so that a plan that is cut short never has the loss without the brake.
+                if let Some(reason) = &brake {
+                    draft.change(Change::SetBrake { node: id, on: true }, requires.clone(), reason.clone());
+                }
                 draft.marked.insert(id);
                 draft.placer.lose(id);
                 draft.change(Change::MarkDown { node: id }, requires, Reason::LeaseExpired);
@@ -22,12 +35,40 @@ pub(super) fn pass(draft: &mut Draft<'_>, leases: &Leases, now: Time) {
                 draft.marked.insert(id);
                 draft.change(Change::MarkUp { node: id }, requires, Reason::HeardAgain);
             }
+            (false, false) if brake_end(node).is_some_and(|end| end <= now) => {
+                draft.change(Change::SetBrake { node: id, on: false }, requires, Reason::StillSilent);
+            }
             (true, true) | (false, false) => {}
         }
     }
 }
 
-/// The earliest lease expiry. Includes nodes still marked down, since expiry cancels their pending `MarkUp`.
-pub(super) fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> {
-    state.nodes().filter_map(|n| leases.ends(n.info.id)).filter(|end| *end > now).min()
+/// The reason to brake, if more than half of the nodes, and at least two, have just fallen silent. Nodes that are
+/// drained or were lost long ago count on neither side.
+fn many_silent(state: &State, leases: &Leases, now: Time) -> Option<Reason> {
+    let is_recent = |n: &Node| n.brake == Brake::On || n.down_since().is_none_or(|at| now.since_ms(at) <= AT_ONCE_MS);
+    let (mut silent, mut nodes) = (0, 0);
+    for node in state.nodes().filter(|n| !n.draining && is_recent(n)) {
+        nodes += 1;
+        silent += u32::from(!leases.is_kept(node.info.id, now.after_ms(LEASES_APART_MS)));
+    }
+    (silent >= 2 && silent * 2 > nodes && state.version() >= FAILOVER).then_some(Reason::ManySilent { silent, nodes })
+}
+
+fn brake_end(node: &Node) -> Option<Time> {
+    node.down_since().filter(|_| node.brake == Brake::On).map(|since| since.after_ms(BRAKE_MS))
+}
+
+/// The ends of leases, brakes, probations and `lost_after`. Includes the leases of nodes still marked down, since expiry
+/// cancels their pending `MarkUp`.
+pub(super) fn moments(state: &State, leases: &Leases, now: Time) -> impl Iterator<Item = Time> {
+    let of_nodes = state
+        .nodes()
+        .flat_map(|n| [leases.ends(n.info.id), brake_end(n), n.returned.map(|at| at.after_ms(PROBATION_MS))]);
+    let lost = state.nodes().filter(|n| !n.is_up()).flat_map(|n| state.tasks_on(n.info.id));
+    let of_tasks = lost.map(move |task| match failover::hold(state, state.service(&task.service)?, task, now)? {
+        Hold::Until(at) => Some(at),
+        Hold::Return | Hold::Brake | Hold::Fence => None,
+    });
+    of_nodes.chain(of_tasks).flatten()
 }

@@ -24,6 +24,7 @@ pub(super) fn stop(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot
             let Some(node) = draft.state.node(task.node) else { continue };
             let because = match may_hold(&service.spec, node) {
                 Err(refusal) => refusal.to_string(),
+                Ok(()) if node.draining => format!("{} is being drained", node.info.hostname),
                 Ok(()) => match set.home(*slot).and_then(|home| draft.state.node(home)) {
                     Some(home) => format!("slot {slot} is on {}", home.info.hostname),
                     None => format!("no node has slot {slot}"),

@@ -4,9 +4,12 @@
 
 mod dependencies;
 mod draft;
+mod duplicates;
+mod fence;
 mod lifecycle;
 mod liveness;
 mod misplaced;
+mod moves;
 mod reap;
 mod removal;
 mod replicas;
@@ -14,6 +17,7 @@ mod rollout;
 mod slot_set;
 mod slots;
 mod strangers;
+mod volumes;
 
 use proto::revision::Time;
 
@@ -32,11 +36,14 @@ pub use slots::{SlotProgress, progress};
 pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
     let mut draft = Draft::new(state, now);
     liveness::pass(&mut draft, leases, now);
+    fence::pass(&mut draft);
+    volumes::pass(&mut draft);
     strangers::pass(&mut draft);
     dependencies::pass(&mut draft);
     rollout::pass(&mut draft, now);
     replicas::pass(&mut draft);
     lifecycle::pass(&mut draft, now);
+    moves::refill(&mut draft);
     removal::pass(&mut draft);
     reap::pass(&mut draft, now);
     draft.finish()
@@ -45,9 +52,11 @@ pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
 /// The next time at which `reconcile` could return a different plan for the same State, if any.
 pub fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> {
     let one_off = lifecycle::next_deadline(state, now);
-    let lease = liveness::next_deadline(state, leases, now);
+    let others = fence::moments(state).chain(volumes::moments(state)).chain(moves::moments(state));
+    let hosts = others.filter(|at| *at > now).min();
+    let lease = liveness::moments(state, leases, now).filter(|at| *at > now).min();
     let rollout = rollout::next_deadline(state, now);
     let reap = reap::next_deadline(state, now);
     let address = state.nodes().filter_map(|n| address_free_at(state, n, now)).min();
-    [lease, rollout, reap, one_off, address].into_iter().flatten().min()
+    [lease, hosts, rollout, reap, one_off, address].into_iter().flatten().min()
 }

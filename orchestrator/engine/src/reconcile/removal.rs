@@ -18,7 +18,9 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     for volume in state.volumes().filter(|v| v.removing) {
         let Some(node) = state.node(volume.key.node) else { continue };
         if node.conditions.removed_volumes.contains(&volume.docker_name) {
-            draft.change(Change::ForgetVolume { volume: volume.key.clone() }, Vec::new(), Reason::ProjectDeleted);
+            let is_deleted = state.project(&volume.key.project).is_none_or(|p| p.deletion.is_some());
+            let reason = if is_deleted { Reason::ProjectDeleted } else { Reason::Unreferenced };
+            draft.change(Change::ForgetVolume { volume: volume.key.clone() }, Vec::new(), reason);
         }
     }
 }
@@ -30,7 +32,7 @@ fn remove_service(draft: &mut Draft<'_>, service: &Service) {
         draft.change(Change::ForgetService { service: service.key.clone() }, requires, Reason::NothingLeft);
         return;
     }
-    if has_running_dependants(draft, &service.key) {
+    if has_running_dependants(draft, &service.key) || draft.evicting.contains(&service.key) {
         return;
     }
     let deleted = state.project(&service.key.project).is_some_and(|p| p.deletion.is_some());

@@ -7,9 +7,10 @@ use proto::limits::ESCALATE_AFTER_FAILURES;
 
 use super::dependencies::may_start;
 use super::draft::Draft;
-use super::misplaced;
 use super::slot_set::SlotSet;
 use super::slots::{SlotTasks, Slots, serves, slots};
+use super::{duplicates, misplaced, moves};
+use crate::failover;
 use crate::model::{Service, Task};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
@@ -17,7 +18,7 @@ use crate::reason::Reason;
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let state = draft.state;
     for service in state.services().filter(|s| s.is_active()) {
-        if draft.turning.contains(&service.key.project) {
+        if draft.turning.contains(&service.key.project) || draft.evicting.contains(&service.key) {
             continue;
         }
         let set = draft.slot_set(service);
@@ -30,6 +31,9 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         let none = SlotTasks::default();
         for slot in set.iter() {
             settle_slot(draft, service, &set, slot, slots.get(&slot).unwrap_or(&none), open);
+        }
+        if open && !set.is_global() {
+            moves::begin(draft, service, &slots);
         }
     }
 }
@@ -48,7 +52,7 @@ fn stop_surplus(draft: &mut Draft<'_>, service: &Service, replicas: u32, slots: 
 }
 
 fn settle_slot(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Slot, tasks: &SlotTasks<'_>, open: bool) {
-    settle_current(draft, service, tasks);
+    duplicates::settle(draft, service, tasks);
     if !tasks.outdated.is_empty() {
         return;
     }
@@ -57,33 +61,13 @@ fn settle_slot(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Sl
     } else if !tasks.lost.is_empty() {
         replace_lost(draft, service, set, slot, tasks);
     } else {
-        let waits_for_stop = tasks.stop_first(service).is_some() && !tasks.stopping.is_empty();
+        let is_in_the_way = |t: &&Task| !t.fenced_off && !draft.state.has_abandoned_volumes(t);
+        let waits_for_stop = tasks.stop_first(service).is_some() && tasks.stopping.iter().any(is_in_the_way);
+        // A node whose agent has died counts as up for a while.
+        let silent = tasks.stopping.iter().rfind(|t| t.fenced_off).map(|t| t.node);
         if open && !waits_for_stop {
-            create(draft, service, set, slot, None, Reason::SlotEmpty);
+            create(draft, service, set, slot, silent, Reason::SlotEmpty);
         }
-    }
-}
-
-/// Resolves duplicate up-to-date tasks in a slot, which arise when a lost node returns or a failing task is
-/// rescheduled. Keeps the newest that is ready or complete.
-fn settle_current(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
-    let Some(stays) = tasks.current.iter().rposition(|t| t.is_satisfied()) else { return };
-    let keeper = tasks.current[stays];
-    let requires = |a: &Task, b: &Task| {
-        vec![
-            Requires::Service(service.key.clone(), service.modified),
-            Requires::Task(a.id, a.modified),
-            Requires::Task(b.id, b.modified),
-        ]
-    };
-    for older in &tasks.current[..stays] {
-        let drain_ms = if older.status.is_ready() { service.spec.drain_ms } else { 0 };
-        let change = Change::StopTask { task: older.id, drain_ms };
-        draft.change(change, requires(older, keeper), Reason::Superseded { by: keeper.id });
-    }
-    for newer in &tasks.current[stays + 1..] {
-        let reason = Reason::NodeCameBack { node: keeper.node };
-        draft.change(Change::StopTask { task: newer.id, drain_ms: 0 }, requires(keeper, newer), reason);
     }
 }
 
@@ -93,7 +77,9 @@ fn replace_lost(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: S
     if draft.state.is_bound(service, lost) || lost.is_complete() || draft.marked.contains(&lost.node) {
         return;
     }
-    create(draft, service, set, slot, Some(lost.node), Reason::NodeLost { node: lost.node });
+    if failover::hold(draft.state, service, lost, draft.now).is_none() {
+        create(draft, service, set, slot, Some(lost.node), Reason::NodeLost { node: lost.node });
+    }
 }
 
 /// A task that keeps failing where it is gets a successor on another node, if another can hold it.
@@ -105,8 +91,8 @@ fn escalate(
     current: &Task,
     tasks: &SlotTasks<'_>,
 ) {
-    // A global service's task cannot move to another node.
-    if set.is_global() {
+    // A global service's task cannot move to another node, and a fenced one cannot run beside its successor.
+    if set.is_global() || current.lease_ms.is_some() {
         return;
     }
     let failures = current.status.failures_in_a_row;
@@ -114,7 +100,10 @@ fn escalate(
         return;
     }
     let alone = tasks.current.len() == 1 && tasks.stopping.is_empty();
-    if alone && draft.placer.choose(service, Some(current.node)).is_ok() {
+    if alone
+        && crate::moves::cause(draft.state, service, current).is_none()
+        && draft.placer.choose(service, Some(current.node)).is_ok()
+    {
         create(draft, service, set, slot, Some(current.node), Reason::KeptFailing { failures });
     }
 }

@@ -23,6 +23,7 @@ use super::dependencies::may_start;
 use super::draft::Draft;
 use super::slot_set::SlotSet;
 use super::slots::{SlotTasks, Slots, done_at, is_heard, overdue_at, serves, slots};
+use crate::failover;
 use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
 use crate::placement;
 use crate::plan::{Change, Requires, Unplaceable};
@@ -35,7 +36,7 @@ pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     for service in state.services().filter(|s| is_of_interest(s)) {
         // Once this plan rolls a project back, skip its services: their specs are about to change.
         let turns = |draft: &Draft<'_>| draft.turning.contains(&service.key.project);
-        if turns(draft) {
+        if turns(draft) || draft.evicting.contains(&service.key) {
             continue;
         }
         let set = draft.slot_set(service);
@@ -219,7 +220,7 @@ fn stop_on_lost_nodes(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, s
 /// Starts a prepared task once no other task of its slot could conflict with it.
 fn start_prepared(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
     let Some(task) = tasks.current.last().filter(|t| t.is_prepared_only()) else { return };
-    let mut others = tasks.outdated.iter().chain(&tasks.stopping).chain(&tasks.lost);
+    let mut others = tasks.outdated.iter().chain(&tasks.stopping).chain(&tasks.lost).filter(|t| !t.fenced_off);
     // A node that this plan marks may be coming back up, so its tasks count as conflicts for now.
     let collides = others.any(|t| t.node == task.node || is_heard(draft.state, t) || draft.marked.contains(&t.node));
     if !collides {
@@ -303,7 +304,8 @@ fn begin(
     tasks: &SlotTasks<'_>,
     turns: &mut RolloutBudget,
 ) {
-    if tasks.outdated.is_empty() {
+    let is_held = |old: &&Task| failover::hold(draft.state, service, old, draft.now).is_some();
+    if tasks.outdated.is_empty() || tasks.outdated.iter().all(is_held) {
         return;
     }
     let served = tasks.served_by(draft.state);

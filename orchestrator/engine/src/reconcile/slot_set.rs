@@ -6,6 +6,7 @@ use proto::id::{NodeId, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};
+use crate::moves::is_vacated;
 use crate::placement::filter::may_hold;
 use crate::state::State;
 
@@ -39,7 +40,7 @@ impl SlotSet {
         if !service.is_global() {
             return SlotSet::Replicas(service.spec.replicas);
         }
-        let nodes = state.nodes().filter(|n| may_hold(&service.spec, n).is_ok());
+        let nodes = state.nodes().filter(|n| may_hold(&service.spec, n).is_ok() && !is_vacated(state, n));
         SlotSet::Nodes(nodes.map(|n| (slot_of(n), SlotNode { node: n.info.id, is_up: n.is_up() })).collect())
     }
 

@@ -206,6 +206,9 @@ fn rollouts_are_sound(state: &State, found: &mut Vec<String>) {
         if task.ready_since.is_some() && !task.status.is_ready() {
             found.push(format!("{} has `ready_since` but is not ready", task.id));
         }
+        if task.fenced_off && task.is_wanted() {
+            found.push(format!("{} is fenced off but is not stopping", task.id));
+        }
         if task.drain_ms > 0 && task.desired != Desired::Stop {
             found.push(format!("{} has a drain time but is not stopping", task.id));
         }

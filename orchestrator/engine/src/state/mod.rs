@@ -23,14 +23,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::model::{
-    Authority, Blob, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token, Usage, Volume,
-    VolumeKey,
+    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
+    Usage, Volume, VolumeKey,
 };
 use super::outcome::Outcome;
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 pub use versions::{
-    FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, PRESENT_WALL, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
+    FAILOVER, FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, PRESENT_WALL, SLOT_VOLUMES, STATE_VERSION,
+    WIREGUARD,
 };
 use versions::{FIRST_VERSION, KILLS, RESERVATIONS, SLOW_STARTS};
 
@@ -69,6 +70,7 @@ pub struct State {
     /// Nodes that were removed and did not join again, oldest first.
     removed_nodes: Vector<NodeId>,
     sealing: Arc<Sealing>,
+    settings: ClusterSettings,
     // Indexes, derived from the tables above.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -109,6 +111,7 @@ impl State {
             removed_servers: Vector::new(),
             removed_nodes: Vector::new(),
             sealing: Arc::default(),
+            settings: ClusterSettings::default(),
             by_service: OrdMap::new(),
             by_node: OrdMap::new(),
             by_address: OrdMap::new(),
@@ -128,6 +131,10 @@ impl State {
     pub fn ranges(&self) -> Option<Ranges> {
         self.ranges
     }
+    pub fn settings(&self) -> ClusterSettings {
+        self.settings
+    }
+
     /// Count of restores.
     pub fn epoch(&self) -> Epoch {
         self.epoch
@@ -220,6 +227,30 @@ impl State {
     pub fn node(&self, id: NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(&id)
     }
+    /// The node's name, or its id if it is unknown.
+    pub fn node_name(&self, id: NodeId) -> String {
+        self.node(id).map_or_else(|| id.to_string(), |node| node.info.hostname.clone())
+    }
+
+    pub fn is_node_up(&self, id: NodeId) -> bool {
+        self.node(id).is_some_and(|node| node.is_up())
+    }
+
+    pub fn is_node_revoked(&self, id: NodeId) -> bool {
+        self.pardoned.contains(&id)
+    }
+
+    /// The node on a server's host, recognised by its address.
+    pub fn node_of_server(&self, server: &Server) -> Option<&Arc<Node>> {
+        let address: IpAddr = server.info.peers.rsplit_once(':')?.0.parse().ok()?;
+        self.nodes().filter(|node| node.info.addresses.contains(&address)).max_by_key(|node| node.uid.created)
+    }
+
+    /// A server is called as the node on its host is.
+    pub fn server_name<'a>(&'a self, server: &'a Server) -> &'a str {
+        self.node_of_server(server).map_or(&server.info.hostname, |node| &node.info.hostname)
+    }
+
     /// All volumes in order of project, name and node.
     pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
         self.volumes.values()

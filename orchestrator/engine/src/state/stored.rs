@@ -12,8 +12,8 @@ use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
 use crate::model::{
-    Authority, Blob, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token, Usage, Volume,
-    VolumeKey, is_default,
+    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
+    Usage, Volume, VolumeKey, is_default,
 };
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -57,6 +57,8 @@ pub(super) struct StoredState {
     // Since version 10.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     removed_nodes: Vector<NodeId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    settings: ClusterSettings,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -93,6 +95,7 @@ impl From<State> for StoredState {
             servers: s.servers,
             removed_servers: s.removed_servers,
             sealing: s.sealing,
+            settings: s.settings,
             removed_nodes: s.removed_nodes,
         }
     }
@@ -139,6 +142,7 @@ impl From<StoredState> for State {
             servers: s.servers,
             removed_servers: s.removed_servers,
             sealing: s.sealing,
+            settings: s.settings,
             removed_nodes: s.removed_nodes,
             by_service,
             by_node,

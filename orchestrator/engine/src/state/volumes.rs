@@ -3,6 +3,7 @@
 //! Read-only. State learns of an anonymous volume when an agent first reports a container that has it.
 
 use proto::id::{NodeId, ServiceKey, Slot};
+use proto::spec::ServiceSpec;
 use proto::task_state::Phase;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,11 @@ use crate::model::{Service, StopFirst, Task, Volume, VolumeKey};
 
 impl State {
     /// A slot's anonymous volumes on all nodes.
-    fn volumes_of_slot<'a>(&'a self, service: &'a ServiceKey, slot: Slot) -> impl Iterator<Item = &'a Arc<Volume>> {
+    pub(crate) fn volumes_of_slot<'a>(
+        &'a self,
+        service: &'a ServiceKey,
+        slot: Slot,
+    ) -> impl Iterator<Item = &'a Arc<Volume>> {
         let prefix = VolumeKey::prefix(&service.service, slot);
         let first = VolumeKey { project: service.project.clone(), name: prefix.clone(), node: NodeId(0) };
         let is_of = move |v: &&Arc<Volume>| v.key.project == service.project && v.key.name.starts_with(&prefix);
@@ -39,8 +44,11 @@ impl State {
     /// The node that a slot is tied to by its anonymous volumes; `None` if it has none or the service is global.
     pub fn data_home(&self, service: &Service, slot: Slot) -> Option<NodeId> {
         // Volumes on a removed node are lost.
-        let mut volumes =
-            self.volumes_of_slot(&service.key, slot).filter(|v| self.nodes.contains_key(&v.key.node)).peekable();
+        let mut volumes = self
+            .volumes_of_slot(&service.key, slot)
+            .filter(|v| self.nodes.contains_key(&v.key.node))
+            .filter(|v| self.ties(v, &service.spec))
+            .peekable();
         volumes.peek()?;
         if service.is_global() {
             return None;
@@ -66,7 +74,31 @@ impl State {
 
     /// Whether the task is tied to its node by local volumes.
     pub fn is_bound(&self, service: &Service, task: &Task) -> bool {
-        task.has_local_volume() || self.data_home(service, task.slot).is_some()
+        let leaves = service.spec.failover.leaves_volumes() && !self.is_node_up(task.node);
+        let has_data = task.has_local_volume() && !leaves && !self.has_abandoned_volumes(task);
+        has_data || self.data_home(service, task.slot).is_some()
+    }
+
+    /// Whether the volume keeps the new tasks of a service on its node.
+    pub fn ties(&self, volume: &Volume, spec: &ServiceSpec) -> bool {
+        !volume.abandoned && (!spec.failover.leaves_volumes() || self.is_node_up(volume.key.node))
+    }
+
+    /// The named and anonymous volumes that a task mounts, except external ones.
+    pub fn volumes_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = &'a Arc<Volume>> {
+        let named = task.volumes.keys().map(|name| VolumeKey {
+            project: task.service.project.clone(),
+            name: name.clone(),
+            node: task.node,
+        });
+        let unnamed =
+            task.status.volumes.keys().map(|path| VolumeKey::of_slot(&task.service, task.slot, path, task.node));
+        named.chain(unnamed).filter_map(|key| self.volumes.get(&key)).filter(|volume| !volume.external)
+    }
+
+    /// Whether the task has volumes, and its service went on without all of them.
+    pub fn has_abandoned_volumes(&self, task: &Task) -> bool {
+        self.volumes_of(task).next().is_some() && self.volumes_of(task).all(|volume| volume.abandoned)
     }
 
     /// Why the service must be updated stop-first, including because of volumes that its image declares.

@@ -229,6 +229,7 @@ fn fixtures() -> Vec<Fixture> {
     all.push(command("put-project-networks-10", sample::project_with_networks()));
     all.push(command("put-project-names-10", sample::project_with_names_as_compose_has_them()));
     all.extend(sample::commands_of_node_removal().into_iter().map(|(name, c)| command(name, c)));
+    all.extend(super::sample_hosts::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::images().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));
     let (_, scale) = sample::every_command().swap_remove(6);

@@ -8,7 +8,7 @@ use proto::spec::BlobKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
-use crate::command::{Command, Enrolling, Steer};
+use crate::command::{Command, Enrolling, Steer, VolumeAction};
 use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant};
 use crate::outcome::{Outcome, Rejection};
 
@@ -135,7 +135,41 @@ fn what(command: &Command) -> Option<What> {
             about("LabelNode", "", format!("node/{node}"), labelled(set, remove))
         }
         Command::RemoveNode { node } => about("RemoveNode", "", format!("node/{node}"), String::new()),
-        Command::UseNewKey { .. }
+        Command::DrainNode { node, draining } => {
+            about("DrainNode", "", format!("node/{node}"), if *draining { "drain" } else { "activate" }.to_owned())
+        }
+        Command::Rebalance { moves } => about("Rebalance", "", "cluster".to_owned(), format!("{} tasks", moves.len())),
+        Command::ConfirmLost { node } => about("ConfirmLost", "", format!("node/{node}"), String::new()),
+        Command::ConfigureCluster { lost_after_ms, auto_rebalance } => {
+            let given = [
+                lost_after_ms.map(|ms| format!("lost-after {}", crate::words::span(ms))),
+                auto_rebalance.map(|on| format!("auto-rebalance {on}")),
+            ];
+            about(
+                "ConfigureCluster",
+                "",
+                "cluster".to_owned(),
+                given.into_iter().flatten().collect::<Vec<_>>().join(", "),
+            )
+        }
+        Command::ChangeVolume { volume, action } => {
+            let action = match action {
+                VolumeAction::Abandon => "abandon",
+                VolumeAction::Remove => "remove",
+                VolumeAction::Lock => "lock",
+                VolumeAction::Unlock => "unlock",
+                VolumeAction::MoveTo(node) => &format!("move to node {node}"),
+            };
+            about(
+                "ChangeVolume",
+                volume.project.as_str(),
+                format!("volume/{}", volume.name),
+                format!("on node {}: {action}", volume.node),
+            )
+        }
+        Command::RenewLeases { .. }
+        | Command::NoteLeader { .. }
+        | Command::UseNewKey { .. }
         | Command::Reseal { .. }
         | Command::FinishKeyRotation { .. }
         | Command::Bootstrap { .. }

@@ -20,6 +20,18 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
             problem => state.record(subject.clone(), "engine-problem", problem.to_owned()),
         }
     }
+    if known.conditions.disk_problem != conditions.disk_problem {
+        match conditions.disk_problem.as_str() {
+            "" => state.record(subject.clone(), "disk-usable", "its disk has room again".to_owned()),
+            problem => state.record(subject.clone(), "disk-problem", problem.to_owned()),
+        }
+    }
+    if known.conditions.certificate_problem != conditions.certificate_problem {
+        match conditions.certificate_problem.as_str() {
+            "" => state.record(subject.clone(), "certificate-renewed", "its certificate is renewed".to_owned()),
+            problem => state.record(subject.clone(), "certificate-problem", problem.to_owned()),
+        }
+    }
     if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
         state.record(subject.clone(), "network-repaired", conditions.network_repair.clone());
     }

@@ -4,6 +4,7 @@
 
 mod audit;
 mod conditions;
+mod failover;
 mod identity;
 #[cfg(test)]
 mod identity_tests;
@@ -26,6 +27,7 @@ mod sealing;
 mod sealing_tests;
 mod server;
 mod status;
+mod volume;
 #[cfg(test)]
 mod world;
 
@@ -127,6 +129,15 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::FinishKeyRotation { to } => sealing::finish(state, to),
         Command::LabelNode { node, set, remove, expected } => node::label(state, *node, set, remove, *expected),
         Command::RemoveNode { node } => node::remove(state, *node),
+        Command::DrainNode { node, draining } => failover::drain(state, *node, *draining),
+        Command::Rebalance { moves } => failover::rebalance(state, moves),
+        Command::ConfirmLost { node } => failover::confirm_lost(state, *node),
+        Command::ConfigureCluster { lost_after_ms, auto_rebalance } => {
+            failover::configure(state, *lost_after_ms, *auto_rebalance)
+        }
+        Command::RenewLeases { node } => failover::renew_leases(state, *node),
+        Command::NoteLeader { id } => failover::note_leader(state, *id),
+        Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),
     }
 }
 

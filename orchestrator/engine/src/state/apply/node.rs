@@ -4,15 +4,16 @@ use proto::id::{NodeId, TaskId};
 use proto::identity::Subject;
 use proto::limits::REMOVED_NODES_KEPT;
 use proto::node::{NodeConditions, NodeInfo};
-use proto::revision::Revision;
+use proto::revision::{Revision, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{State, done};
-use crate::admission;
-use crate::model::{Node, Reachability, VolumeKey};
+use crate::model::{Brake, Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::versions::UNIQUE_NODE_NAMES;
+use crate::words::span;
+use crate::{admission, failover, moves};
 
 /// Registers a new node with a free subnet, or updates a known node's details.
 pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
@@ -48,6 +49,11 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
         modified: state.revision,
         labels: BTreeMap::new(),
         labelled: Revision(0),
+        draining: false,
+        brake: Brake::Off,
+        returned: None,
+        refill_at: super::failover::auto_refill(state),
+        leases_renewed: Time(0),
     };
     state.record(info.hostname.clone(), "node-registered", format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));
@@ -78,8 +84,14 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     let tasks: Vec<TaskId> = state.tasks_on(id).map(|task| task.id).collect();
     let count = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
     let name = known.info.hostname.clone();
-    if known.is_up() && count > 0 {
+    let is_drained = known.draining && moves::active_on(state, id).next().is_none();
+    if known.is_up() && count > 0 && !is_drained {
         return Outcome::Rejected(Rejection::NodeInUse { node: name, tasks: count });
+    }
+    let leases = moves::active_on(state, id).filter_map(|(_, task)| failover::lease_end(state, task));
+    if let Some(end) = leases.max().filter(|end| *end > state.clock) {
+        let why = format!("a fenced task may still run on {name}; try again in {}", span(end.since_ms(state.clock)));
+        return Outcome::Rejected(Rejection::WrongState(why));
     }
     for task in tasks {
         state.remove_task(task);

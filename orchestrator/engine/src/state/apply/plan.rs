@@ -6,17 +6,18 @@ use proto::task_state::TaskStatus;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::{State, rollout};
-use crate::model::{Node, Reachability, Service, Task, Volume, VolumeKey};
+use super::{State, failover, rollout, volume};
+use crate::model::{Brake, Node, Reachability, Service, Task, Volume, VolumeKey};
 use crate::outcome::Outcome;
 use crate::placement;
 use crate::plan::{Change, Plan, Planned, Requires};
 use crate::reason::Reason;
 use crate::reconcile::slot_of;
+use crate::state::FAILOVER;
 use crate::state::addresses::free_addresses;
 
 /// Why a change was not made.
-type Refused = &'static str;
+pub(super) type Refused = &'static str;
 
 pub(super) fn apply_plan(state: &mut State, plan: &Plan) -> Outcome {
     let mut accepted = 0;
@@ -61,6 +62,11 @@ fn make(state: &mut State, planned: &Planned) -> Result<(), Refused> {
         Change::LatchGate { service, dependency } => latch_gate(state, service, dependency, reason),
         Change::MarkDown { node } => mark(state, *node, false, reason),
         Change::MarkUp { node } => mark(state, *node, true, reason),
+        Change::SetBrake { node, on } => failover::set_brake(state, *node, *on, reason),
+        Change::FenceTask { task } => failover::fence(state, *task, reason),
+        Change::Refill { node, tasks } => failover::refill(state, *node, tasks),
+        Change::CancelMove { task } => failover::cancel_move(state, *task, reason),
+        Change::UnlockVolume { volume } => volume::end_lock(state, volume, reason),
         Change::ForgetService { service } => forget_service(state, service, reason),
         Change::ForgetProject { project } => forget_project(state, project, reason),
         Change::RemoveVolume { volume } => remove_volume(state, volume),
@@ -107,13 +113,14 @@ fn create_task(
     let (address, last_host) = free_address(state, &host).ok_or("the node's subnet has no free address")?;
     state.resting.remove(&address);
     let subject = format!("{key}.{slot}");
-    let text = format!("on {}: {reason}", host.info.hostname);
+    let text = format!("on {}: {}", host.info.hostname, reason.in_words(state));
     drop(host);
     if let Some(host) = state.nodes.get_mut(&node) {
         // `make_mut` clones the node only once per plan, however many tasks it gets.
         Arc::make_mut(host).last_host = last_host;
     }
     create_volumes(state, &service, node);
+    volume::follow_task(state, &service, slot, node);
     let id = TaskId(state.next_task);
     state.next_task += 1;
     let task = new_task(state, id, &service, slot, node, address);
@@ -150,6 +157,9 @@ fn new_task(state: &State, id: TaskId, service: &Service, slot: Slot, node: Node
         setback: None,
         drain_ms: 0,
         succeeds: None,
+        move_to: None,
+        lease_ms: service.spec.failover.lease_ms(),
+        fenced_off: false,
         health: service.spec.health.clone(),
     }
 }
@@ -171,6 +181,8 @@ fn create_volumes(state: &mut State, service: &Service, node: NodeId) {
             uid: state.uid(),
             external: spec.external,
             removing: false,
+            abandoned: false,
+            locked_until: None,
             created_at: state.wall,
             modified: state.revision,
             key: key.clone(),
@@ -202,7 +214,7 @@ fn stop_task(state: &mut State, id: TaskId, drain_ms: u64, reason: &Reason) -> R
     task.desired = Desired::Stop;
     task.drain_ms = drain_ms;
     task.modified = state.revision;
-    state.record(format!("{}.{}", task.service, task.slot), "task-stopping", reason.to_string());
+    state.record(format!("{}.{}", task.service, task.slot), "task-stopping", reason.in_words(state));
     state.tasks.insert(id, Arc::new(task));
     Ok(())
 }
@@ -228,8 +240,13 @@ fn mark(state: &mut State, id: NodeId, up: bool, reason: &Reason) -> Result<(), 
     node.reachability =
         if up { Reachability::Up } else { Reachability::Down { since: state.clock, since_wall: state.wall } };
     node.modified = state.revision;
+    node.returned = (up && state.version >= FAILOVER).then_some(state.clock);
+    node.refill_at = node.returned.map(|at| at.after_ms(failover::REFILL_AFTER_MS));
+    if up {
+        node.brake = Brake::Off;
+    }
     let kind = if up { "node-up" } else { "node-down" };
-    state.record(node.info.hostname.clone(), kind, reason.to_string());
+    state.record(node.info.hostname.clone(), kind, reason.in_words(state));
     state.nodes.insert(id, Arc::new(node));
     Ok(())
 }

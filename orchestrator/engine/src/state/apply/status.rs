@@ -60,6 +60,8 @@ fn put_volumes(state: &mut State, task: &Task, status: &TaskStatus) {
             docker_name: docker_name.clone(),
             external: false,
             removing: false,
+            abandoned: false,
+            locked_until: None,
             created_at: state.wall,
             modified: state.revision,
         };

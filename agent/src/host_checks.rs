@@ -1,0 +1,72 @@
+//! Looks every few seconds for what will stop this node from working: a Docker Engine that hangs, a full disk, a
+//! certificate that is not renewed. The findings become conditions of the node.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::peer::{StoredIdentity, now_ms};
+use tokio::sync::watch;
+
+use crate::ledger::Ledger;
+use crate::publish::publish;
+use crate::runtime::{ContainerRuntime, RuntimeError};
+
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+/// A disk is full with less than this free, or less than a hundredth if it is small.
+const FREE_MIN_BYTES: u64 = 128 << 20;
+const DAY_MS: u64 = 86_400_000;
+
+/// Each is empty while all is well.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct HostProblems {
+    pub engine: String,
+    pub disk: String,
+    pub certificate: String,
+}
+
+pub async fn run(runtime: Arc<dyn ContainerRuntime>, ledger: Arc<Ledger>, problems: watch::Sender<HostProblems>) {
+    let mut docker_dir = None;
+    loop {
+        // The worker notices an engine that is gone by itself, at once.
+        let answer = runtime.ping().await;
+        if answer.is_ok() && docker_dir.is_none() {
+            docker_dir = runtime.data_dir().await;
+        }
+        let engine = answer.err().filter(|e| matches!(e, RuntimeError::Deadline { .. })).map(|e| e.to_string());
+        let was_full = !problems.borrow().disk.is_empty();
+        let disk = docker_dir.as_deref().into_iter().chain([ledger.dir()]).find_map(|dir| disk_problem(dir, was_full));
+        let identity = ledger.identity().ok().flatten().and_then(|bytes| StoredIdentity::read(&bytes).ok());
+        let certificate = identity.and_then(|i| certificate_problem(i.from_unix_ms, i.until_unix_ms, now_ms()));
+        let [engine, disk, certificate] = [engine, disk, certificate].map(Option::unwrap_or_default);
+        publish(&problems, HostProblems { engine, disk, certificate });
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+/// A disk that `was_full` needs twice the room to count as usable, so that the condition does not flap.
+fn disk_problem(dir: &Path, was_full: bool) -> Option<String> {
+    let disk = rustix::fs::statvfs(dir).ok()?;
+    let needed = FREE_MIN_BYTES.min(disk.f_blocks * disk.f_frsize / 100) << u8::from(was_full);
+    let is_full = disk.f_bavail * disk.f_frsize < needed || disk.f_files > 0 && disk.f_favail == 0;
+    is_full.then(|| format!("no space left on the disk of {}; free some (`docker system df`)", dir.display()))
+}
+
+/// Certificates are renewed at half of their life, so with a quarter left that has failed for a long time.
+fn certificate_problem(from_ms: u64, until_ms: u64, now_ms: u64) -> Option<String> {
+    let left_ms = until_ms.saturating_sub(now_ms);
+    let days = left_ms.div_ceil(DAY_MS);
+    (left_ms < until_ms.saturating_sub(from_ms) / 4)
+        .then(|| format!("its certificate expires within {days}d and has not been renewed; see its agent's log"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_named_once_its_renewal_is_long_overdue() {
+        assert_eq!(certificate_problem(0, 30 * DAY_MS, 20 * DAY_MS), None);
+        assert!(certificate_problem(0, 30 * DAY_MS, 23 * DAY_MS).is_some_and(|text| text.contains("within 7d")));
+    }
+}

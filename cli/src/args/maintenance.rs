@@ -1,0 +1,159 @@
+//! Servicing hosts: drains, rebalancing, volumes, the cluster's settings, leaving.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args as ClapArgs, Subcommand};
+
+use super::options::{InProject, Output, Waiting};
+use crate::name::kind::NameKind;
+use crate::time::parse_duration;
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = DRAIN_HELP)]
+pub struct NodeDrainArgs {
+    /// Host name or id, as `ctl get nodes` shows it
+    #[arg(add = NameKind::Nodes)]
+    pub node: String,
+    /// Show the plan and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Move what can move, and leave the rest running
+    #[arg(long)]
+    pub partial: bool,
+    #[command(flatten)]
+    pub waiting: Waiting,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct NodeNamesArgs {
+    /// Host names or ids, as `ctl get nodes` shows them
+    #[arg(required = true, value_name = "NODE", add = NameKind::Nodes)]
+    pub nodes: Vec<String>,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = REBALANCE_HELP)]
+pub struct RebalanceArgs {
+    /// Show the plan and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask
+    #[arg(long, short)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub waiting: Waiting,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct ClusterSettingsArgs {
+    /// How long a node may be silent before its tasks are replaced: 3s to 24h
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub lost_after: Option<Duration>,
+    /// Move tasks to every node that joins, returns or is activated
+    #[arg(long, value_name = "BOOL")]
+    pub auto_rebalance: Option<bool>,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct ClusterLeaveArgs {
+    /// The directory that `init` or `join` was given
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+    /// The Docker Engine [default: unix:///var/run/docker.sock]
+    #[arg(long, value_name = "URL", env = "DOCKER_HOST", hide_env_values = true)]
+    pub docker: Option<String>,
+    /// Leave without telling the cluster, even with running tasks or as its last server
+    #[arg(long)]
+    pub force: bool,
+    /// Do not ask
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = VOLUME_HELP, arg_required_else_help = true)]
+pub struct VolumeArgs {
+    #[command(subcommand)]
+    pub command: VolumeCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum VolumeCommand {
+    /// List volumes and their nodes
+    #[command(alias = "ls")]
+    List {
+        #[command(flatten)]
+        scope: InProject,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Write a volume to a tar archive; its tasks are stopped meanwhile
+    Backup(VolumeFileArgs),
+    /// Replace a volume's content by a tar archive, whole or not at all
+    Restore(VolumeFileArgs),
+    /// Copy volumes to another node, and start their tasks there
+    Move(VolumeMoveArgs),
+    /// Give up a volume whose node is lost: its services start elsewhere without it
+    Abandon(VolumeChoice),
+    /// Delete a volume that no task has, with its data
+    #[command(alias = "rm")]
+    Remove(VolumeChoice),
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct VolumeChoice {
+    /// [PROJECT/]NAME, as `ctl volume list` shows it
+    pub volume: String,
+    /// The node of the copy that is meant, if there are several
+    #[arg(long, add = NameKind::Nodes)]
+    pub node: Option<String>,
+    /// Do not ask
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct VolumeFileArgs {
+    #[command(flatten)]
+    pub choice: VolumeChoice,
+    /// The archive, on this machine
+    pub file: PathBuf,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct VolumeMoveArgs {
+    /// [PROJECT/]NAME; all volumes of a service move together
+    #[arg(required = true, value_name = "VOLUME")]
+    pub volumes: Vec<String>,
+    /// The node to move to
+    #[arg(long, value_name = "NODE", add = NameKind::Nodes)]
+    pub to: String,
+    /// Do not ask
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+const DRAIN_HELP: &str = "\
+EXAMPLES
+  ctl node drain host-b --dry-run    what would move, and what cannot
+  ctl node drain host-b              returns when nothing runs there
+  ctl node activate host-b           it takes tasks again
+
+A task stops once its replacement is ready; `update_config` sets the pace.";
+
+const REBALANCE_HELP: &str = "\
+EXAMPLES
+  ctl rebalance --dry-run
+  ctl rebalance                                 after a host has joined
+  ctl cluster settings --auto-rebalance true    from now on by itself
+
+Tasks with data on their node, and those that must stop first, stay.";
+
+const VOLUME_HELP: &str = "\
+EXAMPLES
+  ctl volume list
+  ctl volume backup shop/data data.tar
+  ctl volume move shop/data --to host-c
+  ctl volume abandon shop/data
+  ctl volume remove shop/data --node host-b";

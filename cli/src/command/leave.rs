@@ -1,0 +1,89 @@
+//! `ctl cluster leave`: takes this host out of its cluster. Docker's volumes stay.
+//!
+//! The data go last, so that a run that fails can be repeated.
+
+use std::io::ErrorKind;
+
+use proto::assignment::{AssignmentSet, Desired};
+use proto::states::ServerRole;
+
+use super::cluster::{Mode, mode};
+use super::delete::confirm;
+use crate::args::ClusterLeaveArgs;
+use crate::client::Client;
+use crate::dev::{self, checks};
+use crate::exit::{Exit, Failure};
+use crate::host::layout::{Layout, Role};
+use crate::host::{processes, units};
+use crate::session::Session;
+
+pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit, Failure> {
+    checks::root("leaving a cluster", "run it with sudo, or as root")?;
+    let mode = mode(session, args.dir.as_deref());
+    let layout = mode.layout();
+    let (node, server) = (processes::id(&layout, Role::Agent), processes::id(&layout, Role::Server));
+    if node.is_none() && server.is_none() {
+        return Err(Failure::refused(format!("this host is in no cluster: {} has no data", layout.log.display()))
+            .hint("if it joined with --dir, give the same directory"));
+    }
+    let docker = args.docker.as_deref().unwrap_or(checks::DOCKER_DEFAULT);
+    checks::docker(docker).await?;
+    if let Some(node) = node.as_ref().filter(|_| !args.force && has_tasks(&layout)) {
+        return Err(Failure::refused("this host still has tasks")
+            .hint(format!("run `ctl node drain {node}` and `ctl node remove {node}` first; --force stops them now")));
+    }
+    if !args.yes && !confirm(session, "Remove this host's containers and cluster data?", "nothing was removed")? {
+        return Ok(Exit::Refused);
+    }
+    if let Some(server) = server.as_ref().filter(|_| !args.force) {
+        resign(&layout, node.as_deref(), server)
+            .await
+            .map_err(|f| f.hint("--force leaves without telling the cluster"))?;
+    }
+    if matches!(mode, Mode::Units) {
+        processes::disable()?;
+    }
+    for role in [Role::Agent, Role::Server] {
+        processes::end(&layout, role).await?;
+    }
+    let removed = dev::cluster::remove_node(&layout.agent, docker).await;
+    removed.map_err(|error| Failure::refused(format!("cannot remove this host's containers: {error:#}")))?;
+    // Only what is known to be Wherry's: --dir may name a directory that holds other things.
+    let of_server = server.iter().flat_map(|_| [layout.key.clone(), layout.server.clone()]);
+    let of_units = units::WRITTEN.iter().filter(|_| matches!(mode, Mode::Units)).map(Into::into);
+    for path in of_units.chain(of_server).chain(node.iter().map(|_| layout.agent.clone())) {
+        let removed = if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) };
+        if let Some(error) = removed.err().filter(|error| error.kind() != ErrorKind::NotFound) {
+            return Err(Failure::refused(format!("cannot remove {}: {error}", path.display())));
+        }
+    }
+    session.terminal.line("this host has left the cluster; its volumes stay in Docker")?;
+    if args.force || server.is_none() {
+        for (kind, id) in [("node", node), ("server", server)] {
+            session.terminal.notes(id.map(|id| format!("if the cluster still lists it: `ctl {kind} remove {id}`")));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Reads the agent's last assignments, which follow a line with their checksum. What cannot be understood counts as tasks.
+fn has_tasks(layout: &Layout) -> bool {
+    let Ok(text) = std::fs::read_to_string(layout.agent.join("assignments.json")) else { return false };
+    let set = text.split_once('\n').and_then(|(_, json)| serde_json::from_str::<AssignmentSet>(json).ok());
+    set.is_none_or(|set| set.tasks.values().any(|task| task.desired != Desired::Stop))
+}
+
+/// Has this host's own server take the host out of the cluster.
+async fn resign(layout: &Layout, node: Option<&str>, server: &str) -> Result<(), Failure> {
+    let client = Client::connect(&layout.api_socket()).await?;
+    let snapshot = client.snapshot("", 0).await?;
+    if snapshot.servers.iter().all(|other| other.id == server || other.role == ServerRole::Learner.as_str()) {
+        return Err(Failure::refused("this host has the only voting server: the cluster would end with it")
+            .hint("join hosts as servers first, until there are three (`ctl token create server`)"));
+    }
+    if let Some(node) = node.filter(|id| snapshot.nodes.iter().flat_map(|n| &n.info).any(|info| info.id == *id)) {
+        client.remove_node(node).await?;
+    }
+    client.remove_server(server).await?;
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! `ctl volume`: finds the copy of a volume that is meant, and gives it up or removes it.
+
+use proto::states::VolumeState;
+use proto::v1::{self, VolumeAction};
+
+use super::delete::confirm;
+use super::volume_copy;
+use crate::args::{GetArgs, Kind, VolumeChoice, VolumeCommand};
+use crate::client::Client;
+use crate::exit::{Exit, Failure};
+use crate::name::thing;
+use crate::session::Session;
+
+/// One copy of a volume.
+pub(super) struct ChosenVolume {
+    pub client: Client,
+    pub volume: v1::Volume,
+    /// `PROJECT/NAME on NODE`.
+    pub title: String,
+}
+
+pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<Exit, Failure> {
+    match command {
+        VolumeCommand::List { scope, output } => {
+            let (kind, scope, output) = (Kind::Volumes, scope.clone(), *output);
+            let all = GetArgs {
+                kind,
+                name: None,
+                scope,
+                output,
+                watch: false,
+                quiet: false,
+                stale: false,
+                since: None,
+                limit: None,
+                after: None,
+            };
+            super::get::run(session, &all).await
+        }
+        VolumeCommand::Backup(args) => volume_copy::backup(session, args).await,
+        VolumeCommand::Restore(args) => volume_copy::restore(session, args).await,
+        VolumeCommand::Move(args) => volume_copy::relocate(session, args).await,
+        VolumeCommand::Abandon(choice) => {
+            let effect = "its services start on another node without its data, and stay there if the node returns";
+            change(session, choice, VolumeAction::Abandon, effect).await
+        }
+        VolumeCommand::Remove(choice) => {
+            change(session, choice, VolumeAction::Remove, "its node deletes it with all its data").await
+        }
+    }
+}
+
+async fn change(
+    session: &mut Session,
+    choice: &VolumeChoice,
+    action: VolumeAction,
+    effect: &str,
+) -> Result<Exit, Failure> {
+    let ChosenVolume { client, volume, title } = choose(session, choice, action != VolumeAction::Remove).await?;
+    if !choice.yes && !confirm(session, &format!("{title}: {effect}. Go on?"), "nothing was changed")? {
+        return Ok(Exit::Refused);
+    }
+    client.change_volume(&volume, action, "").await?;
+    session.terminal.line(&format!("{title}: {effect}"))?;
+    Ok(Exit::Done)
+}
+
+/// With `prefers_current`, abandoned copies do not make a name ambiguous.
+pub(super) async fn choose(
+    session: &mut Session,
+    choice: &VolumeChoice,
+    prefers_current: bool,
+) -> Result<ChosenVolume, Failure> {
+    let client = session.client().await?;
+    let snapshot = client.snapshot("", 0).await?;
+    let info = |name: &str| thing::node(name, &snapshot).map(|node| node.info.clone().unwrap_or_default());
+    let node = choice.node.as_deref().map(info).transpose()?;
+    let named = snapshot
+        .volumes
+        .iter()
+        .filter(|v| v.name == choice.volume || format!("{}/{}", v.project, v.name) == choice.volume);
+    let mut found: Vec<&v1::Volume> = named.filter(|v| node.as_ref().is_none_or(|node| node.id == v.node)).collect();
+    let is_current = |v: &&v1::Volume| v.state != VolumeState::Abandoned.as_str();
+    if prefers_current && found.iter().any(is_current) {
+        found.retain(is_current);
+    }
+    let title = |v: &v1::Volume| format!("{}/{} on {}", v.project, v.name, info(&v.node).unwrap_or_default().hostname);
+    match found[..] {
+        [volume] => Ok(ChosenVolume { client, title: title(volume), volume: volume.clone() }),
+        [] => {
+            let place = node.map(|node| format!(" on {}", node.hostname)).unwrap_or_default();
+            Err(Failure::refused(format!("there is no volume `{}`{place}", choice.volume))
+                .hint(format!("see `{} volume list`", session.ctl())))
+        }
+        _ => Err(Failure::refused(format!("several volumes are called `{}`", choice.volume))
+            .lines(found.into_iter().map(title))
+            .hint("write PROJECT/NAME, and name the node with --node")),
+    }
+}

@@ -1,0 +1,49 @@
+//! Words for tasks whose node is lost or in trouble.
+
+use super::if_gone;
+use crate::failover::{self, BRAKE_MS, Hold};
+use crate::model::{Node, Service, Task};
+use crate::state::State;
+use crate::words::span;
+
+/// The reason beside a task on a lost node.
+pub(super) fn reason(state: &State, task: &Task) -> String {
+    let host = state.node_name(task.node);
+    let rest = match state.service(&task.service) {
+        _ if task.fenced_off => "; it was killed when its lease expired".to_owned(),
+        _ if !task.is_wanted() => format!("; stops when it returns; {}", if_gone(&host)),
+        Some(service) if state.is_bound(service, task) => format!("; {}", if_gone(&host)),
+        Some(service) => held(state, service, task).map(|why| format!("; {why}")).unwrap_or_default(),
+        None => String::new(),
+    };
+    format!("{host} cannot be reached{rest}")
+}
+
+/// What the replacement of a lost task waits for, if anything.
+pub(super) fn held(state: &State, service: &Service, task: &Task) -> Option<String> {
+    Some(match failover::hold(state, service, task, state.clock()).filter(|_| !service.is_global())? {
+        Hold::Return => format!("it waits for its node (`on_lost: wait`); {}", if_gone(&state.node_name(task.node))),
+        Hold::Brake => brake(),
+        Hold::Fence => format!("it is replaced when its lease of {} has expired", span(task.lease_ms?)),
+        Hold::Until(_) => {
+            format!("it is replaced after {} of silence (`lost_after`)", span(failover::lost_after_ms(state, service)))
+        }
+    })
+}
+
+pub(super) fn brake() -> String {
+    format!(
+        "most nodes fell silent at once: nothing is replaced for {}, or until `ctl node confirm-lost`",
+        span(BRAKE_MS)
+    )
+}
+
+/// What to say beside a task that looks well, about its node.
+pub(super) fn warning(node: &Node) -> Option<String> {
+    let (host, conditions) = (&node.info.hostname, &node.conditions);
+    if !conditions.engine_problem.is_empty() {
+        return Some(format!("the Docker Engine of {host} cannot be used; this status may be out of date"));
+    }
+    let problem = [&conditions.disk_problem, &conditions.certificate_problem].into_iter().find(|p| !p.is_empty())?;
+    Some(format!("{host}: {problem}"))
+}

@@ -1,0 +1,135 @@
+//! Chooses the moves that spread tasks evenly: first each service over the nodes, then the number of tasks per node.
+//!
+//! Only tasks that move without an outage are chosen, and each move is an improvement, so repeating it comes to rest.
+//! Called by the API for `ctl rebalance`, and by `reconcile/moves` for a node that has joined or returned.
+
+use proto::id::{NodeId, ServiceKey, TaskId};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::{Node, Service, Task};
+use crate::moves;
+use crate::placement::filter::{TaskRequirements, judge, may_hold, usable};
+use crate::placement::{FreeCapacity, score};
+use crate::state::State;
+
+/// Moves in one rebalancing: bounds its log entry.
+const MOVES_MAX: usize = 2_000;
+/// The emptiest nodes that are considered for a task, so that the work does not grow with tasks times nodes.
+const TARGETS_MAX: usize = 32;
+
+/// The moves to make, besides those under way. With `only`, no other node gets a task.
+pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {
+    let mut balance = Balance {
+        state,
+        capacity: FreeCapacity::of(state),
+        totals: BTreeMap::new(),
+        targets: BTreeSet::new(),
+        moves: BTreeMap::new(),
+    };
+    for service in state.services() {
+        for (node, count) in balance.counts(service) {
+            *balance.totals.entry(node).or_default() += count;
+        }
+    }
+    let open = state.nodes().filter(|n| usable(n).is_ok() && !n.draining && only.is_none_or(|id| id == n.info.id));
+    balance.targets = open.map(|node| (balance.total(node.info.id), node.info.id)).collect();
+    let coupled = sharing_a_network_namespace(state);
+    let is_free = |s: &Service| {
+        let is_settled = s.is_active() && s.rollout.as_ref().is_none_or(|rollout| rollout.is_done());
+        let is_job = s.spec.restart == proto::spec::RestartPolicy::No;
+        is_settled && !is_job && !s.is_global() && !moves::stops_first(s) && !coupled.contains(&s.key)
+    };
+    for by_totals in [false, true] {
+        state.services().filter(|s| is_free(s)).for_each(|service| balance.spread(service, by_totals));
+    }
+    balance.moves.into_iter().collect()
+}
+
+fn sharing_a_network_namespace(state: &State) -> BTreeSet<ServiceKey> {
+    let pairs = state.services().filter_map(|s| {
+        let service = s.spec.container.isolation.network_of.clone()?;
+        Some([s.key.clone(), ServiceKey { project: s.key.project.clone(), service }])
+    });
+    pairs.flatten().collect()
+}
+
+/// The cluster as it will be after the moves chosen so far.
+struct Balance<'a> {
+    state: &'a State,
+    capacity: FreeCapacity,
+    totals: BTreeMap<NodeId, u32>,
+    /// Nodes that may get tasks, the emptiest first.
+    targets: BTreeSet<(u32, NodeId)>,
+    moves: BTreeMap<TaskId, NodeId>,
+}
+
+impl Balance<'_> {
+    fn total(&self, node: NodeId) -> u32 {
+        self.totals.get(&node).copied().unwrap_or(0)
+    }
+
+    /// The service's slots per node. A slot counts where its newest task is, or is going.
+    fn counts(&self, service: &Service) -> BTreeMap<NodeId, u32> {
+        let tasks = self.state.tasks_of(&service.key).filter(|t| t.is_wanted() && !t.is_complete());
+        let slots: BTreeMap<_, _> =
+            tasks.map(|t| (t.slot, self.moves.get(&t.id).copied().or(t.move_to).unwrap_or(t.node))).collect();
+        let mut counts = BTreeMap::new();
+        slots.into_values().for_each(|node| *counts.entry(node).or_default() += 1);
+        counts
+    }
+
+    fn may_move(&self, service: &Service, task: &Task) -> bool {
+        let is_alone = self.state.tasks_in(&service.key, task.slot).filter(|t| t.is_wanted()).count() == 1;
+        let is_chosen = task.move_to.is_some() || self.moves.contains_key(&task.id);
+        is_alone
+            && !is_chosen
+            && task.is_wanted()
+            && task.status.is_ready()
+            && moves::obstacle(self.state, service, task).is_none()
+    }
+
+    fn spread(&mut self, service: &Service, by_totals: bool) {
+        let (state, mut counts) = (self.state, self.counts(service));
+        let wanted = TaskRequirements::of(state, service);
+        for task in state.tasks_of(&service.key) {
+            let Some(from) = state.node(task.node).filter(|node| node.is_up() && !node.draining) else { continue };
+            let count = |node: NodeId| counts.get(&node).copied().unwrap_or(0);
+            let (here, total_here) = (count(task.node), self.total(task.node));
+            let emptier =
+                self.targets.iter().take_while(|(total, _)| if by_totals { total + 1 < total_here } else { here > 1 });
+            let eligible = emptier.filter_map(|(_, id)| state.node(*id)).filter(|n| may_hold(&service.spec, n).is_ok());
+            let better = eligible.take(TARGETS_MAX).filter(|to| count(to.info.id) + u32::from(!by_totals) < here);
+            let fitting = better.filter(|to| {
+                judge(state, &self.capacity, &wanted, to).is_ok()
+                    && keeps_preferences(state, service, &counts, from, to)
+            });
+            let Some(to) = fitting.map(|to| to.info.id).min_by_key(|to| count(*to)) else { continue };
+            if self.moves.len() < MOVES_MAX && self.may_move(service, task) {
+                self.moves.insert(task.id, to);
+                self.capacity.place(to, service);
+                *counts.entry(to).or_default() += 1;
+                counts.insert(task.node, here - 1);
+                self.set_total(to, self.total(to) + 1);
+                self.set_total(task.node, total_here - 1);
+            }
+        }
+    }
+
+    fn set_total(&mut self, node: NodeId, total: u32) {
+        if self.targets.remove(&(self.totals.insert(node, total).unwrap_or(0), node)) {
+            self.targets.insert((total, node));
+        }
+    }
+}
+
+/// Whether a move stays within a zone of `placement.preferences`, or leads to one with fewer tasks of the service.
+fn keeps_preferences(state: &State, service: &Service, counts: &BTreeMap<NodeId, u32>, from: &Node, to: &Node) -> bool {
+    let zone = |node: &Node| score::values(&service.spec, node);
+    let (from, to) = (zone(from), zone(to));
+    let Some(level) = from.iter().zip(&to).position(|(a, b)| a != b) else { return true };
+    let tasks_in = |values: &[String]| -> u32 {
+        let inside = counts.iter().filter(|(id, _)| state.node(**id).is_some_and(|n| zone(n).starts_with(values)));
+        inside.map(|(_, count)| count).sum()
+    };
+    tasks_in(&to[..=level]) < tasks_in(&from[..=level])
+}

@@ -1,0 +1,106 @@
+//! Begins the moves of a drain or a rebalancing, paced by `update_config`. `duplicates` ends them.
+
+use proto::id::ServiceKey;
+use proto::revision::Time;
+use std::collections::BTreeSet;
+
+use super::draft::Draft;
+use super::slots::{SlotTasks, Slots, done_at};
+use crate::model::{Service, Task};
+use crate::moves::{active_on, cause, stops_first};
+use crate::plan::{Change, Requires};
+use crate::reason::Reason;
+use crate::state::State;
+use crate::{placement, rebalance};
+
+/// Called by `replicas` for each replicated service. Slots with an outdated task are left to `rollout`.
+pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>) {
+    let state = draft.state;
+    let mut turns = None;
+    for (_, tasks) in slots.iter().filter(|(slot, t)| slot.0 <= service.spec.replicas && t.outdated.is_empty()) {
+        let Some(task) = tasks.current.first().filter(|t| !draft.marked.contains(&t.node)) else { continue };
+        let Some(reason) = cause(state, service, task) else { continue };
+        let target = task.move_to.filter(|_| reason == Reason::Rebalancing);
+        if let Some(next) = tasks.current.iter().find(|t| cause(state, service, t).is_none()) {
+            if target.is_some() && next.setback.is_some() {
+                draft.change(Change::CancelMove { task: task.id }, Vec::new(), Reason::MoveFailed);
+            }
+            continue;
+        }
+        let turns = turns.get_or_insert_with(|| free_turns(state, service, slots, draft.now));
+        if *turns == 0 && task.is_satisfied() {
+            continue;
+        }
+        let placed = match target {
+            Some(node) => placement::place_on(state, draft.placer.ledger(), service, node),
+            None => draft.placer.choose(service, Some(task.node)),
+        };
+        match placed {
+            Ok(node) => {
+                *turns = turns.saturating_sub(1);
+                draft.placer.take(node, service);
+                let mut requires = draft.requires_node(service, node);
+                requires.push(Requires::Task(task.id, task.modified));
+                let change = match stops_first(service) && tasks.current.len() == 1 {
+                    true => Change::StopTask { task: task.id, drain_ms: drain_ms(service, slots, task) },
+                    false => Change::CreateTask { service: service.key.clone(), slot: task.slot, node },
+                };
+                draft.change(change, requires, reason);
+            }
+            Err(_) if target.is_some() => {
+                draft.change(Change::CancelMove { task: task.id }, Vec::new(), Reason::MoveFailed);
+            }
+            Err(why) => draft.cannot_place(service, task.slot, why),
+        }
+    }
+}
+
+fn drain_ms(service: &Service, slots: &Slots<'_>, task: &Task) -> u64 {
+    let takes_over = slots.values().flat_map(|s| &s.current).any(|t| t.id != task.id && t.status.is_ready());
+    if takes_over && task.status.is_ready() { service.spec.drain_ms } else { 0 }
+}
+
+/// How many more slots may begin to move now. If the service stops first, every slot that does not serve takes a turn.
+fn free_turns(state: &State, service: &Service, slots: &Slots<'_>, now: Time) -> usize {
+    let policy = service.policy();
+    let done = |task: &Task| done_at(service, task, false).filter(|at| *at <= now);
+    let last = slots.values().flat_map(|s| &s.current).filter_map(|t| done(t)).max();
+    if last.is_some_and(|at| now.since_ms(at) < policy.delay_ms) {
+        return 0;
+    }
+    let is_at_rest =
+        |s: &&SlotTasks<'_>| s.current.iter().any(|t| done(t).is_some() || cause(state, service, t).is_some());
+    let moving = match stops_first(service) {
+        true => (service.spec.replicas as usize).saturating_sub(slots.values().filter(is_at_rest).count()),
+        false => slots.values().filter(|s| s.current.len() > 1).count(),
+    };
+    if policy.parallelism == 0 { usize::MAX } else { (policy.parallelism as usize).saturating_sub(moving) }
+}
+
+/// Gives work to a node that has come back empty, or to any new one if the cluster's settings say so. One such node a
+/// plan, since each changes what the next should get.
+pub(super) fn refill(draft: &mut Draft<'_>) {
+    let (state, now) = (draft.state, draft.now);
+    for node in state.nodes().filter(|n| n.refill_at.is_some_and(|at| at <= now)).map(|n| n.info.id) {
+        let is_empty = active_on(state, node).all(|(service, task)| service.is_global() || !task.is_wanted());
+        let wants_work = is_empty || state.settings().auto_rebalance;
+        let moves = if wants_work { rebalance::plan(state, Some(node)) } else { Vec::new() };
+        let tasks = moves.into_iter().map(|(task, _)| task).collect();
+        draft.change(Change::Refill { node, tasks }, Vec::new(), Reason::Rebalancing);
+        if wants_work {
+            return;
+        }
+    }
+}
+
+/// When refills are due, and when `monitor` and `delay` end in services that have a task to move.
+pub(super) fn moments(state: &State) -> impl Iterator<Item = Time> {
+    let drained = state.nodes().filter(|n| n.draining).flat_map(|n| state.tasks_on(n.info.id));
+    let keys: BTreeSet<&ServiceKey> =
+        drained.chain(state.tasks().filter(|t| t.move_to.is_some())).map(|t| &t.service).collect();
+    let paced = keys.into_iter().filter_map(|key| state.service(key)).flat_map(|service| {
+        let done = state.tasks_of(&service.key).filter_map(|task| done_at(service, task, false));
+        done.flat_map(|at| [at, at.after_ms(service.policy().delay_ms)])
+    });
+    paced.chain(state.nodes().filter_map(|node| node.refill_at))
+}

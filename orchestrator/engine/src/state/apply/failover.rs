@@ -1,0 +1,125 @@
+//! Commands and planned changes about hosts that come and go: drains, rebalancing, the brake, fences.
+
+use proto::assignment::Desired;
+use proto::id::{NodeId, ServerId, TaskId};
+use proto::limits::LEASE_MS;
+use proto::revision::Time;
+use std::sync::Arc;
+
+use super::plan::Refused;
+use super::{State, done};
+use crate::admission;
+use crate::failover::lease_end;
+use crate::model::{Brake, ClusterSettings};
+use crate::outcome::{Outcome, Rejection};
+use crate::reason::Reason;
+
+/// How long a node must have been there before tasks move to it by themselves.
+pub(super) const REFILL_AFTER_MS: u64 = 15_000;
+
+/// When a node that joins or is activated now gets tasks of the others, if the settings ask for that.
+pub(super) fn auto_refill(state: &State) -> Option<Time> {
+    state.settings.auto_rebalance.then(|| state.clock.after_ms(REFILL_AFTER_MS))
+}
+
+pub(super) fn drain(state: &mut State, id: NodeId, draining: bool) -> Outcome {
+    let refill_at = auto_refill(state).filter(|_| !draining);
+    let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) else { return no_node(id) };
+    if node.draining == draining {
+        return done(state, false);
+    }
+    (node.draining, node.refill_at, node.modified) = (draining, refill_at, state.revision);
+    let (kind, message) = if draining {
+        ("node-draining", "its tasks move to other nodes")
+    } else {
+        ("node-activated", "it takes tasks again")
+    };
+    state.record(state.node_name(id), kind, message.to_owned());
+    done(state, true)
+}
+
+pub(super) fn rebalance(state: &mut State, moves: &[(TaskId, NodeId)]) -> Outcome {
+    moves.iter().for_each(|(task, node)| set_target(state, *task, Some(*node)));
+    done(state, !moves.is_empty())
+}
+
+fn set_target(state: &mut State, id: TaskId, target: Option<NodeId>) {
+    if let Some(task) = state.tasks.get_mut(&id).map(Arc::make_mut) {
+        (task.move_to, task.modified) = (target, state.revision);
+    }
+}
+
+pub(super) fn confirm_lost(state: &mut State, id: NodeId) -> Outcome {
+    let name = state.node_name(id);
+    let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) else { return no_node(id) };
+    if node.is_up() {
+        let why = format!("node {name} is not lost; `ctl node drain {name}` moves its tasks");
+        return Outcome::Rejected(Rejection::WrongState(why));
+    }
+    let changed = std::mem::replace(&mut node.brake, Brake::Overridden) != Brake::Overridden;
+    if changed {
+        node.modified = state.revision;
+        state.record(name, "brake-off", "an operator confirmed that it is lost".to_owned());
+    }
+    done(state, changed)
+}
+
+pub(super) fn configure(state: &mut State, lost_after_ms: Option<u64>, auto_rebalance: Option<bool>) -> Outcome {
+    if let Some(problem) = lost_after_ms.and_then(|ms| admission::failover::lost_after("lost-after", ms, LEASE_MS)) {
+        return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
+    }
+    let before = state.settings;
+    state.settings = ClusterSettings {
+        lost_after_ms: lost_after_ms.unwrap_or(before.lost_after_ms),
+        auto_rebalance: auto_rebalance.unwrap_or(before.auto_rebalance),
+    };
+    done(state, state.settings != before)
+}
+
+pub(super) fn renew_leases(state: &mut State, id: NodeId) -> Outcome {
+    let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) else { return no_node(id) };
+    node.leases_renewed = state.clock;
+    done(state, true)
+}
+
+pub(super) fn note_leader(state: &mut State, id: ServerId) -> Outcome {
+    let Some(server) = state.server(id) else { return Outcome::Rejected(Rejection::NoServer(id)) };
+    let name = state.server_name(server).to_owned();
+    state.record(name, "leader-elected", "its server leads the cluster now".to_owned());
+    done(state, true)
+}
+
+fn no_node(id: NodeId) -> Outcome {
+    Outcome::Rejected(Rejection::NoNode(id))
+}
+
+pub(super) fn set_brake(state: &mut State, id: NodeId, on: bool, reason: &Reason) -> Result<(), Refused> {
+    let node = state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it is gone already")?;
+    (node.brake, node.modified) = (if on { Brake::On } else { Brake::Off }, state.revision);
+    state.record(state.node_name(id), if on { "brake-on" } else { "brake-off" }, reason.to_string());
+    Ok(())
+}
+
+/// Checks the lease again: a renewal may have entered the log after the plan was made.
+pub(super) fn fence(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
+    let end = state.task(id).and_then(|task| lease_end(state, task));
+    end.filter(|end| *end <= state.clock).ok_or("its lease has not expired")?;
+    let task = state.tasks.get_mut(&id).map(Arc::make_mut).ok_or("it is gone already")?;
+    (task.fenced_off, task.desired, task.drain_ms, task.modified) = (true, Desired::Stop, 0, state.revision);
+    let subject = format!("{}.{}", task.service, task.slot);
+    state.record(subject, "task-fenced", reason.to_string());
+    Ok(())
+}
+
+pub(super) fn refill(state: &mut State, id: NodeId, tasks: &[TaskId]) -> Result<(), Refused> {
+    state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it is gone already")?.refill_at = None;
+    tasks.iter().for_each(|task| set_target(state, *task, Some(id)));
+    Ok(())
+}
+
+pub(super) fn cancel_move(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
+    let task = state.task(id).ok_or("it is gone already")?;
+    state.record(format!("{}.{}", task.service, task.slot), "move-cancelled", reason.to_string());
+    set_target(state, id, None);
+    Ok(())
+}

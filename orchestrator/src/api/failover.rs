@@ -1,0 +1,108 @@
+//! Handlers for hosts that come and go: drains, rebalancing, the brake, the cluster's settings, volumes.
+
+use proto::id::NodeId;
+use proto::v1;
+use tonic::Status;
+
+use super::nodes::named;
+use super::{Api, changes};
+use crate::access::CallContext;
+use crate::engine::command::VolumeAction;
+use crate::engine::model::VolumeKey;
+use crate::engine::moves::{Forecast, forecast};
+use crate::engine::{Command, State, rebalance};
+
+impl Api {
+    async fn node_called(&self, name: &str) -> Result<NodeId, Status> {
+        self.read_barrier().await?;
+        named(&self.present(), name)
+    }
+
+    pub(super) async fn drain(
+        &self,
+        call: &CallContext,
+        request: v1::DrainNodeRequest,
+    ) -> Result<v1::MovesResponse, Status> {
+        let node = self.node_called(&request.node).await?;
+        if !request.dry_run {
+            self.change(call, request.request, Command::DrainNode { node, draining: !request.activate }).await?;
+        }
+        let state = self.present();
+        Ok(view(&state, if request.activate { Vec::new() } else { forecast(&state, node) }))
+    }
+
+    pub(super) async fn spread(
+        &self,
+        call: &CallContext,
+        request: v1::RebalanceRequest,
+    ) -> Result<v1::MovesResponse, Status> {
+        self.read_barrier().await?;
+        let state = self.present();
+        let moves = rebalance::plan(&state, None);
+        if !request.dry_run {
+            self.change(call, request.request, Command::Rebalance { moves: moves.clone() }).await?;
+        }
+        let begun = state.tasks().filter(|task| task.is_wanted()).filter_map(|task| Some((task.id, task.move_to?)));
+        let all =
+            begun.chain(moves).map(|(task, to)| Forecast { task, to: Some(to), stays: false, note: String::new() });
+        Ok(view(&state, all.collect()))
+    }
+
+    pub(super) async fn release_brake(
+        &self,
+        call: &CallContext,
+        request: v1::ConfirmLostRequest,
+    ) -> Result<v1::ChangeResponse, Status> {
+        let node = self.node_called(&request.node).await?;
+        changes::changed(&self.change(call, request.request, Command::ConfirmLost { node }).await?)
+    }
+
+    pub(super) async fn configure(
+        &self,
+        call: &CallContext,
+        request: v1::ConfigureClusterRequest,
+    ) -> Result<v1::ClusterSettings, Status> {
+        let v1::ConfigureClusterRequest { request, lost_after_ms, auto_rebalance } = request;
+        if lost_after_ms.is_some() || auto_rebalance.is_some() {
+            self.change(call, request, Command::ConfigureCluster { lost_after_ms, auto_rebalance }).await?;
+        }
+        self.read_barrier().await?;
+        let settings = self.present().settings();
+        Ok(v1::ClusterSettings { lost_after_ms: settings.lost_after_ms, auto_rebalance: settings.auto_rebalance })
+    }
+
+    pub(super) async fn act_on_volume(
+        &self,
+        call: &CallContext,
+        request: v1::ChangeVolumeRequest,
+    ) -> Result<v1::ChangeResponse, Status> {
+        let action = match request.action() {
+            v1::VolumeAction::Unspecified => return Err(Status::invalid_argument("action: is missing")),
+            v1::VolumeAction::Abandon => VolumeAction::Abandon,
+            v1::VolumeAction::Remove => VolumeAction::Remove,
+            v1::VolumeAction::Lock => VolumeAction::Lock,
+            v1::VolumeAction::Unlock => VolumeAction::Unlock,
+            v1::VolumeAction::Move => VolumeAction::MoveTo(self.node_called(&request.to_node).await?),
+        };
+        let project = request.project.parse().map_err(|e| Status::invalid_argument(format!("project: {e}")))?;
+        let volume = VolumeKey { project, name: request.name, node: self.node_called(&request.node).await? };
+        changes::changed(&self.change(call, request.request, Command::ChangeVolume { volume, action }).await?)
+    }
+}
+
+fn view(state: &State, forecasts: Vec<Forecast>) -> v1::MovesResponse {
+    let moves = forecasts.into_iter().filter_map(|Forecast { task, to, stays, note }| {
+        let task = state.task(task)?;
+        let (from, to) = (state.node_name(task.node), to.map(|to| state.node_name(to)).unwrap_or_default());
+        Some(v1::TaskMove {
+            task: task.id.0,
+            service: Some((&task.service).into()),
+            slot: task.slot.0,
+            from,
+            to,
+            stays,
+            note,
+        })
+    });
+    v1::MovesResponse { moves: moves.collect() }
+}

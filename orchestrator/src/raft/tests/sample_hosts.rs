@@ -1,0 +1,31 @@
+//! Commands about hosts that come and go, known since version 10, under the names of their fixtures.
+
+use proto::id::{NodeId, ServerId, TaskId};
+
+use crate::engine::command::VolumeAction;
+use crate::engine::model::VolumeKey;
+use crate::engine::plan::{Change, Planned};
+use crate::engine::{Command, Plan, Reason};
+
+pub(super) fn commands() -> Vec<(&'static str, Command)> {
+    let (node, task) = (NodeId(1), TaskId(1));
+    let volume = VolumeKey { project: "shop".parse().expect("a name"), name: "data".to_owned(), node };
+    let changes = [
+        (Change::SetBrake { node, on: true }, Reason::ManySilent { silent: 2, nodes: 3 }),
+        (Change::FenceTask { task }, Reason::FenceExpired { ms: 10_000 }),
+        (Change::Refill { node, tasks: vec![task] }, Reason::Rebalancing),
+        (Change::CancelMove { task }, Reason::MoveFailed),
+        (Change::UnlockVolume { volume: volume.clone() }, Reason::LockExpired),
+    ];
+    let changes = changes.map(|(change, reason)| Planned { change, requires: Vec::new(), reason }).to_vec();
+    vec![
+        ("drain-node-10", Command::DrainNode { node, draining: true }),
+        ("rebalance-10", Command::Rebalance { moves: vec![(task, node)] }),
+        ("confirm-lost-10", Command::ConfirmLost { node }),
+        ("configure-cluster-10", Command::ConfigureCluster { lost_after_ms: Some(9_000), auto_rebalance: Some(true) }),
+        ("renew-leases-10", Command::RenewLeases { node }),
+        ("note-leader-10", Command::NoteLeader { id: ServerId(2) }),
+        ("change-volume-10", Command::ChangeVolume { volume, action: VolumeAction::MoveTo(NodeId(2)) }),
+        ("plan-failover-10", Command::ApplyPlan { plan: Plan { changes, ..Plan::default() } }),
+    ]
+}

@@ -1,0 +1,74 @@
+//! The commands of a script about hosts that come and go.
+
+use orchestrator::engine::command::{Command, VolumeAction};
+use orchestrator::engine::model::VolumeKey;
+use orchestrator::engine::{failover, moves, rebalance};
+use proto::id::NodeId;
+use proto::node::NodeConditions;
+
+use super::spec::ms;
+use super::{Done, World, parse};
+
+impl World {
+    pub(super) fn obey_about_hosts(&mut self, words: &[&str]) -> Done {
+        let command = match *words {
+            // Time passes, only these nodes are heard, and the leader acts.
+            ["after", span, ref heard @ ..] => {
+                self.tick(span)?;
+                heard.iter().try_for_each(|name| self.beat_of(name))?;
+                return self.settle();
+            }
+            ["forecast", name] => return self.forecast(name),
+            ["renew", name] => return self.renew(name),
+            [verb @ ("drain" | "activate"), name] => {
+                Command::DrainNode { node: self.id(name)?, draining: verb == "drain" }
+            }
+            ["rebalance"] => Command::Rebalance { moves: rebalance::plan(&self.state, None) },
+            ["confirm-lost", name] => Command::ConfirmLost { node: self.id(name)? },
+            ["lost-after", span] => Command::ConfigureCluster { lost_after_ms: Some(ms(span)?), auto_rebalance: None },
+            ["auto-rebalance"] => Command::ConfigureCluster { lost_after_ms: None, auto_rebalance: Some(true) },
+            ["disk-full", name] => {
+                let conditions = NodeConditions { disk_problem: "no space left".to_owned(), ..Default::default() };
+                Command::ReportConditions { node: self.id(name)?, conditions }
+            }
+            ["volume", project, name, node, ref action @ ..] => {
+                let action = match *action {
+                    ["abandon"] => VolumeAction::Abandon,
+                    ["remove"] => VolumeAction::Remove,
+                    ["lock"] => VolumeAction::Lock,
+                    ["to", node] => VolumeAction::MoveTo(self.id(node)?),
+                    _ => return Err("no such action".to_owned()),
+                };
+                Command::ChangeVolume {
+                    volume: VolumeKey { project: parse(project)?, name: name.to_owned(), node: self.id(node)? },
+                    action,
+                }
+            }
+            _ => return Err("no such command".to_owned()),
+        };
+        self.tell_of(command)
+    }
+
+    fn id(&self, name: &str) -> Result<NodeId, &'static str> {
+        self.nodes.get(name).copied().ok_or("no such node")
+    }
+
+    fn forecast(&mut self, name: &str) -> Done {
+        for one in moves::forecast(&self.state, self.id(name)?) {
+            let to = one.to.map(|to| format!(" to {}", self.state.node_name(to))).unwrap_or_default();
+            self.say(
+                format!("{} {}{to}: {}", one.task, if one.stays { "stays" } else { "goes" }, one.note)
+                    .trim_end_matches(": "),
+            );
+        }
+        Ok(())
+    }
+
+    fn renew(&mut self, name: &str) -> Done {
+        let node = self.id(name)?;
+        self.command(Command::RenewLeases { node });
+        let tasks: Vec<String> = failover::leases(&self.state, node).map(|(task, _)| task.to_string()).collect();
+        self.say(format!("may run: [{}]", tasks.join(", ")));
+        Ok(())
+    }
+}

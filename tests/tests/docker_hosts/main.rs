@@ -1,0 +1,9 @@
+//! Promise: hosts come and go, and nobody is woken. Three hosts with engines of their own.
+//!
+//! `make hosts` runs the long forms.
+
+mod fence;
+mod service;
+mod setup;
+mod silence;
+mod volumes;

@@ -1,0 +1,78 @@
+//! What these tests share: hosts that are all servers, their links, and what their engines run.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use tests::docker::cluster::Cluster;
+use tests::docker::dev::{Said, service};
+use tests::docker::host::Host;
+
+/// Longer than the brake, which a loaded machine may set off.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+#[track_caller]
+pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+    let end = Instant::now() + PATIENCE;
+    while !holds() {
+        assert!(Instant::now() < end, "never: {what}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Hosts `h0`, `h1` and `h2`, set up as the manual says.
+pub fn three_servers() -> Cluster {
+    let cluster = Cluster::wired(3);
+    let line = cluster.hosts[0].cluster(&["init", "--servers", "3", "--name", "h0"]).expect(0).out;
+    for at in [1, 2] {
+        join(&cluster, at, 0, line.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=..."));
+    }
+    until_whole(&cluster);
+    cluster
+}
+
+#[track_caller]
+pub fn join(cluster: &Cluster, at: usize, through: usize, token: &str) {
+    let (host, server) = (&cluster.hosts[at], Cluster::address(through).to_string());
+    std::fs::write(host.engine.beside().join("token"), token).expect("a writable directory");
+    host.cluster(&["join", &server, "--token-file", "token", "--name", &format!("h{at}")]).expect(0);
+}
+
+#[track_caller]
+pub fn until_whole(cluster: &Cluster) {
+    let all = |kind, holds: fn(&serde_json::Value) -> bool| {
+        cluster.hosts[0].get(kind).iter().filter(|one| one["state"] == "ready" && holds(one)).count() == 3
+    };
+    eventually("three voters and three nodes", || {
+        ctl(&cluster.hosts[0], "get servers").exit == 0
+            && all("servers", |s| s["role"] != "learner")
+            && all("nodes", |n| n["reason"].as_str().is_none_or(str::is_empty))
+    });
+}
+
+#[track_caller]
+pub fn ctl(host: &Host, line: &str) -> Said {
+    host.ctl(&line.split(' ').collect::<Vec<_>>())
+}
+
+pub fn leader(cluster: &Cluster) -> usize {
+    let servers = cluster.hosts[0].get("servers");
+    let leader = servers.iter().find(|server| server["role"] == "leader").expect("one leads").to_string();
+    (0..3).find(|at| leader.contains(&format!("\"h{at}\""))).expect("it is called as its node")
+}
+
+/// The host keeps its carrier, so it notices only the silence.
+pub fn link(cluster: &Cluster, at: usize, is_up: bool) {
+    cluster.switch.sh(&format!("ip link set port{at} {}", if is_up { "master switch" } else { "nomaster" }));
+}
+
+pub fn web(name: &str, port: u16, replicas: u32) -> String {
+    let keys = format!(
+        "    ports: ['{port}:8080']\n    deploy: {{replicas: {replicas}, update_config: {{monitor: 500ms}}}}\n"
+    );
+    service(name, "exec /shop hello", &keys)
+}
+
+/// The ids of the containers that run, according to the engine.
+pub fn running(host: &Host) -> BTreeSet<String> {
+    host.engine.docker(&["ps", "-q"]).lines().map(str::to_owned).collect()
+}
