@@ -62,6 +62,12 @@ impl OverlayNode {
         let (own, host) = (self.tunnel_address()?, peer.tunnel_address()?);
         let (name, other) = (&self.name, &peer.name);
         let same_port = self.wireguard.map(|w| w.port) == peer.wireguard.map(|w| w.port);
+        if own == host && self.behind_nat {
+            return Err(format!(
+                "{name} and {other} are both behind NAT; forward the WireGuard port to one of them, and start that agent \
+                 with --advertise-ip of its public address"
+            ));
+        }
         if own == host && (is_private(own) || same_port) {
             return Err(format!(
                 "{name} and {other} both have the address {own}; give one another with --advertise-ip"

@@ -144,6 +144,9 @@ pub struct HostArgs {
     /// The UDP port of encrypted tunnels [default: 51877]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     pub wireguard_port: Option<u16>,
+    /// Forget the flags of earlier runs on this host, which are kept otherwise
+    #[arg(long)]
+    pub reset_flags: bool,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -21,7 +21,7 @@ use crate::dev::checks;
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{AgentOptions, Layout, Role, ServerLocation, next_line};
 use crate::host::processes::{self, StartedProgram};
-use crate::host::units;
+use crate::host::{saved_flags, units};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::token_text;
@@ -67,6 +67,19 @@ fn told(args: &HostArgs) -> AgentOptions {
         allow: args.allow.iter().map(|permission| permission.word().to_owned()).collect(),
         labels: args.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
     }
+}
+
+/// The flags for the agent, with those of earlier runs. Ends an agent process that has others, so that it is started anew.
+async fn agent_flags(layout: &Layout, args: &HostArgs) -> Result<AgentOptions, Failure> {
+    let earlier = saved_flags::read(layout);
+    let kept = earlier.clone().filter(|_| !args.reset_flags).unwrap_or_default();
+    let flags = saved_flags::merged(told(args), kept, processes::running(layout, Role::Agent).is_some());
+    if earlier.as_ref() != Some(&flags) {
+        processes::end(layout, Role::Agent).await?;
+        saved_flags::write(layout, &flags)
+            .map_err(|e| Failure::refused(format!("cannot write to {}: {e}", layout.agent.display())))?;
+    }
+    Ok(flags)
 }
 
 async fn check(args: &HostArgs) -> Result<(), Failure> {
@@ -132,11 +145,14 @@ async fn start_both(
     };
     let program = processes::program()?;
     processes::make_dirs(&layout)?;
+    let words = agent_flags(&layout, host).await?;
     let mut server = if servers.is_empty() {
         layout.server_words(Some(listen))
     } else {
         layout.joining_server_words(listen, servers)
     };
+    server
+        .extend(words.server_address(listen).into_iter().flat_map(|ip| ["--advertise".into(), ip.to_string().into()]));
     if let Some(token) = token {
         server.extend(["--token-file".into(), save_token(&layout.run, token)?.into()]);
     }
@@ -207,7 +223,8 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
     // A server that was started by hand beside an agent of `join` is left alone.
     let has_server = processes::id(&layout, Role::Server).is_some() && layout.server.join(JOINED_AS_SERVER).exists();
     if has_server || given.as_ref().is_some_and(|token| token.kind == TokenKind::Server) {
-        let listen = own_address(args.listen.or(args.host.advertise_ip.map(IpAddr::V4)), &servers[0])?;
+        let is_own = |ip: &IpAddr| UdpSocket::bind((*ip, 0)).is_ok();
+        let listen = own_address(args.listen.or(args.host.advertise_ip.map(IpAddr::V4).filter(is_own)), &servers[0])?;
         start_both(session, &args.host, listen, &servers, token.as_deref()).await?;
         std::fs::write(layout.server.join(JOINED_AS_SERVER), "")
             .map_err(|e| Failure::refused(format!("cannot write to {}: {e}", layout.server.display())))?;
@@ -238,7 +255,7 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
             if !is_accepted() {
                 processes::end(&layout, Role::Agent).await?;
             }
-            let mut line = layout.agent_words(&location, &words);
+            let mut line = layout.agent_words(&location, &agent_flags(&layout, &args.host).await?);
             if let Some(file) = token_file(session, args, &layout, token.as_deref())? {
                 line.extend(["--token-file".into(), file.into()]);
             }

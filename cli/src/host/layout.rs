@@ -25,7 +25,8 @@ pub struct Layout {
 }
 
 /// Agent options other than the server address.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct AgentOptions {
     /// The Docker endpoint; `None` for the default socket.
     pub docker: Option<String>,
@@ -40,6 +41,11 @@ pub struct AgentOptions {
 }
 
 impl AgentOptions {
+    /// The address that a server on this host must advertise, if it is reached through NAT.
+    pub fn server_address(&self, listen: IpAddr) -> Option<Ipv4Addr> {
+        self.advertise_ip.filter(|ip| !proto::overlay::is_private(*ip) && listen != *ip)
+    }
+
     /// The flags that say what the node is: labels, name and tunnels.
     pub fn node_flags(&self) -> impl Iterator<Item = String> {
         let labels = self.labels.iter().map(|label| ("--label", label.clone()));

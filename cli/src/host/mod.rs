@@ -5,4 +5,5 @@
 
 pub mod layout;
 pub mod processes;
+pub mod saved_flags;
 pub mod units;

@@ -43,7 +43,12 @@ pub fn files(
 ) -> Vec<UnitFile> {
     let mut files = Vec::new();
     if let Some(listen) = listen {
-        files.push(UnitFile { path: SERVER_ENV, content: format!("WHERRY_LISTEN={listen}\n"), replaced: false });
+        let advertise = told.server_address(listen).map(|ip| format!("WHERRY_ADVERTISE={ip}\n")).unwrap_or_default();
+        files.push(UnitFile {
+            path: SERVER_ENV,
+            content: format!("WHERRY_LISTEN={listen}\n{advertise}"),
+            replaced: false,
+        });
     }
     let docker = told.docker.iter().map(|docker| format!("DOCKER_HOST={docker}\n"));
     let allow = (!told.allow.is_empty()).then(|| format!("WHERRY_ALLOW={}\n", told.allow.join(",")));

@@ -36,7 +36,7 @@ fn is_public(address: Ipv4Addr) -> bool {
     !is_private(address) && !address.is_loopback() && !address.is_unspecified()
 }
 
-/// A server that is known by a name or an IPv6 address counts as public if any node is.
+/// A server that advertises an IPv6 address counts as public if any node is.
 fn has_public_server(state: &State) -> bool {
     let has_public_node = |_| state.nodes().any(|node| address(node).is_some_and(is_public));
     let mut hosts = state.servers().filter_map(|server| Some(server.info.peers.rsplit_once(':')?.0));

@@ -13,7 +13,6 @@ use crate::docker::host::Host;
 use crate::docker::netns::Netns;
 use crate::docker::wireguard_go::WireguardGo;
 use crate::docker::{IMAGE, until_true};
-use rustix::process::Signal;
 
 const ROUNDS: usize = 7;
 
@@ -124,7 +123,6 @@ fn two_hosts(report: &Report) {
     let far = [10, 254, 2, 2].into();
     compare(report, THROUGHPUT, ("between hosts", &client.net, web.address), ("VXLAN by hand", &plain_client, far));
 
-    cluster.hosts[1].end("agent", Signal::TERM);
     cluster.hosts[1].cluster(&["join", "10.88.0.1", "--name", "pi", "--encrypt"]).expect(0);
     let ends = [1, 2].map(|own| WireguardGo::start(&plain.hosts[own - 1].net, &format!("10.253.0.{own}/24")));
     for (own, other) in [(1, 2), (2, 1)] {

@@ -132,7 +132,6 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     cluster.hosts.iter().for_each(|host| drop(host.net.sh("ip link set wire mtu 1300")));
     works();
 
-    second.end("agent", Signal::TERM);
     second.net.sh("ip addr add 10.88.0.22/24 dev wire");
     cluster
         .switch
@@ -140,7 +139,6 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     second.cluster(&["join", "10.88.0.1", "--name", "pi", "--advertise-ip", "10.88.0.22"]).expect(0);
     until_true("a source check is named", || reasons().contains("which a cloud's source check drops"));
 
-    second.end("agent", Signal::TERM);
     second.cluster(&["join", "10.88.0.1", "--name", "pi", "--advertise-ip", "10.88.0.1"]).expect(0);
     until_true("one address for two gets no tunnel", || reasons().contains("both have the address 10.88.0.1"));
     let tunnels = || first.net.sh("ip link; ip route show table all; ip neigh");
@@ -148,8 +146,7 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     until_true("its entries are removed", is_gone);
     assert!(first.ctl(&["why", "p/client", "p/web"]).out.contains("nodes that are not connected"));
 
-    second.end("agent", Signal::TERM);
-    cluster.start(1);
+    second.cluster(&["join", "10.88.0.1", "--name", "pi", "--reset-flags"]).expect(0);
     works();
     lose_agent(second, || first.ctl(&["node", "remove", "pi-2"]).exit == 0);
     until_true("its entries are removed", is_gone);

@@ -64,6 +64,8 @@ fn a_node_that_asks_for_encryption_sends_and_gets_nothing_in_the_clear() {
     hosts[2].cluster(&[&join[..], &["--encrypt", "--wireguard-port", "4000"]].concat()).expect(0);
     until_true("a port in use is named", || node_problems(&hosts[0]).contains("UDP port 4000 is in use"));
     drop(taken);
+    hosts[2].end("agent", Signal::TERM);
+    hosts[2].cluster(&["join", "10.88.0.1"]).expect(0);
     until_true("all tunnels work", || node_problems(&hosts[0]).is_empty());
     assert_eq!(reached_by(&hosts[0]), ["vxlan 10.88.0.1", "vxlan 10.88.0.2", "wireguard 10.88.0.3:4000"]);
 
@@ -104,15 +106,17 @@ fn one_end_behind_nat_works_and_two_say_so() {
     let cluster = Cluster::wired(3);
     let hosts = &cluster.hosts;
     cluster.switch.sh(
-        "ip link set port0 nomaster; ip addr add 198.51.100.254/24 dev port0; echo 1 >/proc/sys/net/ipv4/ip_forward
+        "ip link set port0 nomaster; ip addr add 172.31.0.254/24 dev port0; echo 1 >/proc/sys/net/ipv4/ip_forward
          for port in port1 port2; do bridge link set dev $port isolated on; done
          nft 'table ip router { chain out { type nat hook postrouting priority 100; oif port0 masquerade random; };
+             chain cloud { type nat hook prerouting priority -100; ip daddr 198.51.100.1 dnat to 172.31.0.1; };
              chain in { type filter hook forward priority 0; iif port0 ct state new drop; }; }'",
     );
     hosts[0]
         .net
-        .sh("ip addr flush dev wire; ip addr add 198.51.100.1/24 dev wire; ip route add default via 198.51.100.254");
-    let line = hosts[0].cluster(&["init", "--listen", "198.51.100.1", "--uses", "2", "--name", "cloud"]).expect(0).out;
+        .sh("ip addr flush dev wire; ip addr add 172.31.0.1/24 dev wire; ip route add default via 172.31.0.254");
+    let line =
+        hosts[0].cluster(&["init", "--advertise-ip", "198.51.100.1", "--uses", "2", "--name", "cloud"]).expect(0).out;
     let token = hosts[0].path("token");
     std::fs::write(&token, line.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=...")).expect("writable");
     for (host, name) in hosts[1..].iter().zip(["home", "office"]) {
