@@ -56,7 +56,7 @@ impl Server {
                 eprintln!("{conditions:?}");
                 Vec::new()
             }
-            Said::Fingerprint(_) | Said::Images(_) => Vec::new(),
+            Said::Fingerprint(_) | Said::Images(_) | Said::LoadedEndpoints(_) | Said::RenewLeases(_) => Vec::new(),
         }
     }
 }

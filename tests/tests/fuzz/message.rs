@@ -84,7 +84,10 @@ fn agent_message(state: &State, bytes: &[u8]) {
     match message {
         v1::agent_message::Message::Hello(hello) => register(state, hello.node),
         v1::agent_message::Message::Fingerprint(info) => register(state, Some(info)),
-        v1::agent_message::Message::Heartbeat(_) | v1::agent_message::Message::Images(_) => {}
+        v1::agent_message::Message::Heartbeat(_)
+        | v1::agent_message::Message::Images(_)
+        | v1::agent_message::Message::LoadedEndpoints(_)
+        | v1::agent_message::Message::RenewLeases(_) => {}
         v1::agent_message::Message::Conditions(conditions) => {
             if let Ok(conditions) = NodeConditions::try_from(conditions) {
                 submit(state, Command::ReportConditions { node, conditions });
@@ -112,6 +115,9 @@ fn server_message(_: &State, bytes: &[u8]) {
     match message {
         v1::server_message::Message::Assignments(set) => drop(AssignmentSet::try_from(set)),
         v1::server_message::Message::Endpoints(table) => drop(EndpointTable::try_from(table)),
+        v1::server_message::Message::EndpointChanges(changes) => {
+            drop(changes.try_into().map(|changes| EndpointTable::default().apply(changes)))
+        }
         _ => {}
     }
 }
