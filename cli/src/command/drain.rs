@@ -81,8 +81,11 @@ pub async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Result<Ex
         return Ok(Exit::Refused);
     }
     let mut pending = client.rebalance(false).await?;
+    if args.waiting.no_wait {
+        return Ok(Exit::Done);
+    }
     let moved = async {
-        while !args.waiting.no_wait {
+        loop {
             let tasks = report(session, &client, &mut pending).await?;
             let stays = |one: &v1::TaskMove| tasks.iter().any(|t| t.id == one.task && !t.moving && t.desired != "stop");
             if pending.is_empty() {
