@@ -2,9 +2,11 @@
 //! `docker_stack`.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use tests::docker::dev::Dev;
 use tests::docker::engine::docker;
+use tests::docker::until_true;
 use tests::docker::wire::{free_port, get_local};
 
 fn examples() -> PathBuf {
@@ -17,7 +19,11 @@ fn every_example_has_a_test() {
     let with_file = entries.filter(|entry| entry.path().join("compose.yaml").is_file());
     let mut names: Vec<String> = with_file.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort();
-    assert_eq!(names, ["frontend-backend", "hello", "shop", "stack"], "an example that is not started by a test");
+    assert_eq!(
+        names,
+        ["frontend-backend", "grpc", "hello", "shop", "stack"],
+        "an example that is not started by a test"
+    );
 }
 
 #[test]
@@ -58,4 +64,30 @@ fn frontend_finds_the_backend_that_was_built_for_it() {
     assert_eq!(built.len(), 2, "both were built: {images}");
     dev.down();
     docker(&[&["image", "rm"], built.as_slice()].concat());
+}
+
+/// Builds here reach no registry, so a copy has the tests' Python as its base, and packages that this machine fetched.
+#[test]
+fn the_till_gets_prices_from_both_replicas_by_grpc() {
+    let mut dev = Dev::start("grpc");
+    let project = format!("grpc{}", dev.unique);
+    let script = format!(
+        r#"cp -r "$0" grpc; cd grpc
+        python3 -m pip install --quiet --no-compile --target packages --python-version 3.11 --only-binary :all: \
+            $(sed -n 's/^RUN pip install//p' Dockerfile)
+        sed -i 's|^FROM |&wherry-test/|; s|^RUN pip .*|COPY packages /app|' Dockerfile
+        sed -i 's/^name: grpc/name: {project}/' compose.yaml"#
+    );
+    let copied = Command::new("sh").args(["-ec", &script]).arg(examples().join("grpc")).current_dir(&dev.dir).status();
+    assert!(copied.is_ok_and(|status| status.success()), "pip fetches the example's packages");
+    dev.ctl(&["apply", "-f", &dev.dir.join("grpc/compose.yaml").display().to_string()]).expect(0);
+    until_true("both replicas have answered", || {
+        let log = dev.ctl(&["logs", &format!("{project}/till")]).out;
+        [1, 2].iter().all(|slot| log.contains(&format!("tea costs 300 cents, says prices-{slot}")))
+    });
+    dev.down();
+    let images = docker(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]);
+    docker(
+        &["image", "rm"].into_iter().chain(images.lines().filter(|image| image.contains(&project))).collect::<Vec<_>>(),
+    );
 }

@@ -128,7 +128,9 @@ fn two_hosts(report: &Report) {
     for (own, other) in [(1, 2), (2, 1)] {
         let key = &ends[other - 1].public_key;
         ends[own - 1].add_peer(&format!("{key} allowed-ips 10.253.0.{other} endpoint 10.88.0.{other}:51820"));
-        plain.hosts[own - 1].net.sh(&format!("ip link set vx mtu 1390 type vxlan remote 10.253.0.{other}"));
+        plain.hosts[own - 1]
+            .net
+            .sh(&format!("ip link set vx mtu 1390; ip link set vx type vxlan remote 10.253.0.{other}"));
     }
     until_true("ours is encrypted", || [&client, &web].iter().all(|task| task.net.sh("ip route").contains("mtu 1390")));
     let by_hand = ("VXLAN in wireguard-go by hand", &plain_client, far);
