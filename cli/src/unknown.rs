@@ -1,4 +1,4 @@
-//! Handles an unknown subcommand: suggests the equivalent of a Docker command, or else a similar ctl command.
+//! Handles an unknown subcommand: suggests the equivalent of another tool's command, or else a similar ctl command.
 //!
 //! Pure. Hidden commands such as `up` and `rm` are handled in `lib.rs`.
 
@@ -10,8 +10,10 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::args::Args;
 use crate::exit::Failure;
 
+const EDIT_AND_APPLY: &[&str] = &["$EDITOR compose.yaml && ctl apply"];
+
 /// Subcommands of `docker`, `docker compose`, `kubectl` and `nomad`, each with what to run instead.
-const OF_DOCKER: [(&str, &[&str]); 18] = [
+const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("create", &["ctl apply"]),
     ("images", &["ctl ps -o wide"]),
     ("kill", &["ctl stop SERVICE", "ctl exec SERVICE kill -HUP 1"]),
@@ -28,11 +30,39 @@ const OF_DOCKER: [(&str, &[&str]); 18] = [
     ("job", &["ctl apply", "ctl get services"]),
     ("alloc", &["ctl ps", "ctl exec SERVICE", "ctl logs SERVICE"]),
     ("update", &["ctl apply"]),
-    ("volume", &["ctl get volumes"]),
+    ("volumes", &["ctl volume list"]),
+    ("watch", &["ctl dev"]),
+    ("export", &["ctl cp SERVICE:/ -"]),
+    ("edit", EDIT_AND_APPLY),
+    ("patch", EDIT_AND_APPLY),
+    ("set", EDIT_AND_APPLY),
+    ("annotate", EDIT_AND_APPLY),
+    ("replace", &["ctl apply"]),
+    ("expose", &["$EDITOR compose.yaml && ctl apply", "ctl port-forward SERVICE 8080:80"]),
+    ("debug", &["ctl exec SERVICE", "ctl run --rm --entrypoint sh SERVICE"]),
+    ("label", &["ctl node label NODE KEY=VALUE"]),
+    ("drain", &["ctl node drain NODE"]),
+    ("cordon", &["ctl node drain NODE"]),
+    ("uncordon", &["ctl node activate NODE"]),
+    ("cluster-info", &["ctl get servers"]),
+    ("auth", &["ctl operator list"]),
+    ("acl", &["ctl token list", "ctl operator list"]),
+    ("deployment", &["ctl rollout status SERVICE"]),
+    ("eval", &["ctl why SERVICE"]),
+    ("monitor", &["ctl events -f"]),
+    ("namespace", &["ctl get projects"]),
+    ("node status", &["ctl get nodes"]),
+    ("node ls", &["ctl get nodes"]),
+    ("node list", &["ctl get nodes"]),
+    ("node eligibility", &["ctl node drain NODE", "ctl node activate NODE"]),
+    ("server members", &["ctl get servers"]),
+    ("server list", &["ctl get servers"]),
+    ("volume status", &["ctl volume list"]),
+    ("rollout restart", &["ctl restart SERVICE"]),
     ("wait", &["ctl rollout status SERVICE"]),
 ];
 
-/// A hint if the unknown subcommand is Docker's; otherwise clap's error, without suggestions of hidden commands.
+/// A hint if the unknown subcommand is another tool's; otherwise clap's error, without suggestions of hidden commands.
 pub fn judge(words: &[OsString], mut error: clap::Error) -> Result<Failure, clap::Error> {
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand).cloned() else {
         return Err(error);
@@ -41,8 +71,9 @@ pub fn judge(words: &[OsString], mut error: clap::Error) -> Result<Failure, clap
         return Err(error);
     }
     let command = Args::command();
-    let is_first = words.iter().take_while(|w| **w != *word).all(|w| command.find_subcommand(w).is_none());
-    if let Some((word, ours)) = OF_DOCKER.iter().find(|(theirs, _)| *theirs == word && is_first) {
+    let parent = words.iter().take_while(|w| **w != *word).find_map(|w| command.find_subcommand(w));
+    let typed = parent.map_or(word.clone(), |parent| format!("{} {word}", parent.get_name()));
+    if let Some((word, ours)) = OF_OTHER_TOOLS.iter().find(|(theirs, _)| *theirs == typed) {
         return Ok(crate::elsewhere(word, ours));
     }
     if let Some(ContextValue::Strings(near)) = error.remove(ContextKind::SuggestedSubcommand) {
@@ -76,7 +107,8 @@ mod tests {
         for (word, typed) in [("build", "ctl buil"), ("status", "ctl statuss")] {
             assert!(!said(typed).contains(&format!("'{word}'")), "{}", said(typed));
         }
-        for (word, ours) in OF_DOCKER {
+        for (word, ours) in OF_OTHER_TOOLS {
+            assert!(said(&format!("ctl {word}")).contains(ours[0]), "{word}");
             for line in ours.iter().filter(|line| line.starts_with("ctl ")) {
                 assert!(Args::of_words(line.split(' ')).is_ok(), "`{word}` is answered with `{line}`");
             }
