@@ -254,13 +254,22 @@ pub fn post(path: &str, body: &str) -> String {
 
 /// The same of another engine than the machine's.
 pub fn post_at(socket: &std::path::Path, path: &str, body: &str) -> String {
+    request(socket, "POST", path, body)
+}
+
+/// Cheap enough to poll with, unlike the `docker` program.
+pub fn get_at(socket: &std::path::Path, path: &str) -> Value {
+    serde_json::from_str(&request(socket, "GET", path, "")).expect("JSON")
+}
+
+fn request(socket: &std::path::Path, method: &str, path: &str, body: &str) -> String {
     let mut stream = UnixStream::connect(socket).expect("the engine listens");
     let head =
-        format!("POST {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n", body.len());
+        format!("{method} {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all(format!("{head}{body}").as_bytes()).expect("the engine reads");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("the engine answers");
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer.as_str(), ""));
-    assert!(head.split(' ').nth(1).is_some_and(|code| code.starts_with('2')), "POST {path}: {answer}");
+    assert!(head.split(' ').nth(1).is_some_and(|code| code.starts_with('2')), "{method} {path}: {answer}");
     body.to_owned()
 }

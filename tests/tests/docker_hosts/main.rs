@@ -6,4 +6,5 @@ mod fence;
 mod service;
 mod setup;
 mod silence;
+mod swarm;
 mod volumes;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{Said, service};
+use tests::docker::engine::get_at;
 use tests::docker::host::Host;
 
 /// Longer than the brake, which a loaded machine may set off.
@@ -15,7 +16,7 @@ pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let end = Instant::now() + PATIENCE;
     while !holds() {
         assert!(Instant::now() < end, "never: {what}");
-        std::thread::sleep(Duration::from_millis(100));
+        std::thread::sleep(Duration::from_millis(250));
     }
 }
 
@@ -60,9 +61,17 @@ pub fn leader(cluster: &Cluster) -> usize {
     (0..3).find(|at| leader.contains(&format!("\"h{at}\""))).expect("it is called as its node")
 }
 
-/// The host keeps its carrier, so it notices only the silence.
-pub fn link(cluster: &Cluster, at: usize, is_up: bool) {
-    cluster.switch.sh(&format!("ip link set port{at} {}", if is_up { "master switch" } else { "nomaster" }));
+/// Cuts a host off, and returns the time until the other two run so many containers. The rounds cut at different
+/// moments between two heartbeats.
+pub fn cut_until_replaced(cluster: &Cluster, at: usize, containers: usize, round: usize) -> Duration {
+    std::thread::sleep(Duration::from_millis(round as u64 * 382 % 1_000));
+    cluster.disconnect(at);
+    let cut = Instant::now();
+    while (1..3).map(|n| running(&cluster.hosts[(at + n) % 3]).len()).sum::<usize>() < containers {
+        assert!(cut.elapsed() < PATIENCE, "the containers of host {at} are not replaced");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    cut.elapsed()
 }
 
 pub fn web(name: &str, port: u16, replicas: u32) -> String {
@@ -74,5 +83,6 @@ pub fn web(name: &str, port: u16, replicas: u32) -> String {
 
 /// The ids of the containers that run, according to the engine.
 pub fn running(host: &Host) -> BTreeSet<String> {
-    host.engine.docker(&["ps", "-q"]).lines().map(str::to_owned).collect()
+    let listed = get_at(&host.engine.socket(), "/containers/json");
+    listed.as_array().into_iter().flatten().map(|container| container["Id"].to_string()).collect()
 }

@@ -1,13 +1,12 @@
 //! A host that is cut off is replaced, and has its containers again when it returns.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tests::docker::cluster::Cluster;
 use tests::docker::dev::project;
 use tests::docker::load::{Clients, Way};
 use tests::docker::{amount, figures};
 
-use crate::setup::{ctl, eventually, leader, link, running, three_servers, until_whole, web};
+use crate::setup::{ctl, cut_until_replaced, eventually, leader, running, three_servers, until_whole, web};
 
 #[test]
 fn after_a_silence_the_same_containers_run_as_before() {
@@ -16,7 +15,7 @@ fn after_a_silence_the_same_containers_run_as_before() {
     let all = || cluster.hosts.iter().map(running).collect::<Vec<_>>();
     let before = all();
     let heal = |at| {
-        link(&cluster, at, true);
+        cluster.reconnect(at);
         until_whole(&cluster);
         eventually("the replacement has gone", || cluster.hosts[0].get("tasks").len() == 3);
         assert_eq!(all(), before, "{}", ctl(&cluster.hosts[0], "events").out);
@@ -24,7 +23,7 @@ fn after_a_silence_the_same_containers_run_as_before() {
     for round in 0..amount("WHERRY_CUTS", 1) as usize {
         let at = (leader(&cluster) + round % 2) % 3;
 
-        let took = cut_until_replaced(&cluster, at);
+        let took = cut_until_replaced(&cluster, at, 3, round);
         figures::note(&format!("{} cut off: replaced after {took:.2?}", ["leader", "follower"][round % 2]));
         let other = &cluster.hosts[(at + 1) % 3];
         assert!(ctl(other, "get nodes").out.contains("no sign of life for"));
@@ -36,23 +35,19 @@ fn after_a_silence_the_same_containers_run_as_before() {
         let (at, seconds) = (round as usize % 3, 1 + round * 7 % 20);
         let clients =
             cluster.hosts[(at + 1) % 3].net.enter(|| Clients::resting(Duration::from_millis(20), &[Way::Port(8001)]));
-        link(&cluster, at, false);
+        cluster.disconnect(at);
         std::thread::sleep(Duration::from_secs(seconds));
         heal(at);
         let tally = clients.stop();
-        figures::note(&format!("silence of {seconds} s: {} answered, failed: {:?}", tally.total(), tally.failed));
+        tally.assert_spotless();
+        figures::note(&format!("silence of {seconds} s: 0 of {} requests lost", tally.total()));
     }
     if amount("WHERRY_SILENCES", 0) > 0 {
-        link(&cluster, 0, false);
+        cluster.disconnect(0);
         assert!(ctl(&cluster.hosts[0], "ps").expect(4).err.contains("2 of 3 servers do not answer (h1, h2)"));
     }
-}
-
-fn cut_until_replaced(cluster: &Cluster, at: usize) -> Duration {
-    link(cluster, at, false);
-    let cut = Instant::now();
-    eventually("three run on the others", || {
-        (1..3).map(|n| running(&cluster.hosts[(at + n) % 3]).len()).sum::<usize>() >= 3
-    });
-    cut.elapsed()
+    drop(cluster);
+    if let cuts @ 1.. = amount("WHERRY_SWARM_CUTS", 0) {
+        crate::swarm::measure_cuts(cuts as usize);
+    }
 }

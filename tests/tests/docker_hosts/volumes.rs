@@ -3,7 +3,7 @@
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 
-use crate::setup::{ctl, eventually, link};
+use crate::setup::{ctl, eventually};
 
 #[test]
 fn data_follow_their_task_whole_or_not_at_all() {
@@ -36,8 +36,8 @@ fn data_follow_their_task_whole_or_not_at_all() {
     ctl(first, "volume remove data --node pi").expect(0);
     eventually("the old copy is gone", || first.engine.docker(&["volume", "ls", "-q"]).is_empty());
 
-    link(&cluster, 1, false);
-    link(&cluster, 2, false);
+    cluster.disconnect(1);
+    cluster.disconnect(2);
     eventually("both are lost", || first.get("nodes").iter().filter(|node| node["state"] == "down").count() == 2);
     assert!(ctl(first, "events").out.contains("2 of 3 nodes fell silent at once"));
     ctl(first, "node confirm-lost pi-2 pi-3").expect(0);
@@ -48,7 +48,7 @@ fn data_follow_their_task_whole_or_not_at_all() {
 
     ctl(first, "node revoke pi-2").expect(0);
     assert!(ctl(first, "why node pi-2").out.contains("it is revoked"));
-    link(&cluster, 1, true);
+    cluster.reconnect(1);
     std::fs::write(first.path("token"), ctl(first, "token create agent").expect(0).out).expect("a writable directory");
     cluster.start(1);
     eventually("the old container is removed", || first.get("tasks").len() == 1);
