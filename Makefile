@@ -26,7 +26,7 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="engine log doors writes restart replicas names network idle"
+bench: ## measure, each figure beside what it is judged by; PARTS="engine scale fleet streams log doors writes restart replicas names network idle"
 	@packaging/bench $(PARTS)
 
 leftovers-before: ## note the state of this machine
@@ -51,7 +51,7 @@ stacks: ## clustered software on three hosts loses one; STACKS="redis postgres r
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
 
 hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root
-	WHERRY_CUTS=20 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 packaging/test --profile long -E 'binary(docker_hosts)'
+	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 packaging/test --profile long -E 'binary(docker_hosts)'
 
 upgrade-check: ## does today's build take over from an earlier one without restarting a container? builds both
 	@packaging/upgrade-check

@@ -15,6 +15,10 @@ use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
 use crate::spec::{EndpointMode, Protocol};
 
+mod changes;
+
+pub use changes::EndpointChanges;
+
 /// The network of all services whose spec has no `connectivity`. No manifest can name it.
 pub const OPEN_NETWORK: &str = "*";
 
@@ -33,9 +37,9 @@ pub struct EndpointTable {
     /// `None` from servers of the first release.
     #[serde(default)]
     pub ranges: Option<Ranges>,
-    /// Every node of the cluster, lost ones too.
+    /// Every node of the cluster, lost ones too, in order of id.
     #[serde(default)]
-    pub nodes: Vec<OverlayNode>,
+    pub nodes: Arc<Vec<OverlayNode>>,
 }
 
 impl EndpointTable {
@@ -51,42 +55,6 @@ impl EndpointTable {
             DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => key,
         })
     }
-
-    pub fn changes_since(&self, old: &EndpointTable) -> EndpointChanges {
-        let (mut services, mut removed) = (OrdMap::new(), Vec::new());
-        for key in self.changed_since(old) {
-            match self.services.get(key) {
-                Some(service) => drop(services.insert(key.clone(), Arc::clone(service))),
-                None => removed.push(key.clone()),
-            }
-        }
-        let same_nodes = self.nodes == old.nodes;
-        let nodes = if same_nodes { Vec::new() } else { self.nodes.clone() };
-        EndpointChanges { changed: EndpointTable { services, nodes, ..*self }, removed, same_nodes }
-    }
-
-    /// Turns the table that the changes were taken against into the one they were taken from.
-    pub fn apply(&mut self, EndpointChanges { changed, removed, same_nodes }: EndpointChanges) {
-        (self.epoch, self.revision, self.ranges) = (changed.epoch, changed.revision, changed.ranges);
-        self.services.extend(changed.services);
-        for key in &removed {
-            self.services.remove(key);
-        }
-        if !same_nodes {
-            self.nodes = changed.nodes;
-        }
-    }
-}
-
-/// The difference between two tables.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct EndpointChanges {
-    /// The new table without the services that are as before.
-    pub changed: EndpointTable,
-    pub removed: Vec<ServiceKey>,
-    /// The nodes are as before, and left out.
-    pub same_nodes: bool,
 }
 
 /// For each draining task of a node, the names of the nodes that may still send it new connections.
@@ -98,7 +66,7 @@ pub type Deregistrations = BTreeMap<TaskId, Vec<String>>;
 pub struct ServiceEndpoints {
     /// Ports with their names, for SRV.
     pub ports: Vec<NamedPort>,
-    /// Tasks with an address.
+    /// Tasks with an address, in order of slot and id.
     pub endpoints: Vec<Endpoint>,
     /// Its further names in its project, in lower case.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -369,6 +369,11 @@ impl Lab {
         .await
     }
 
+    /// The namespace of the bridge `hub`, which joins the hosts.
+    pub fn switch(&self) -> crate::docker::netns::Netns {
+        crate::docker::netns::Netns::named(&self.bridge())
+    }
+
     /// Where everything is.
     pub fn dir(&self) -> &Path {
         self.dir.path()

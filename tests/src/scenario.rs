@@ -9,6 +9,8 @@ mod spec;
 
 use orchestrator::engine::command::{Command, Stamped};
 use orchestrator::engine::model::{LifecycleAction, Ranges, RunOptions};
+use orchestrator::engine::plan::Plan;
+use orchestrator::engine::reconcile::{Worklist, reconcile_listed};
 use orchestrator::engine::{Leases, Outcome, STATE_VERSION, State, Steer, apply, reconcile};
 use proto::assignment::Desired;
 use proto::id::{ClusterId, NodeId, ProjectName, ServiceKey, Slot, TaskId};
@@ -55,6 +57,7 @@ pub fn play(script: &str) -> Result<String, String> {
 struct World {
     state: State,
     leases: Leases,
+    work: Worklist,
     now: Time,
     nodes: BTreeMap<String, NodeId>,
     sequence: u64,
@@ -71,6 +74,7 @@ impl World {
         let mut world = World {
             state: State::empty(),
             leases: Leases::default(),
+            work: Worklist::new(&State::empty()),
             now: Time(1_000),
             nodes: BTreeMap::new(),
             sequence: 0,
@@ -248,11 +252,18 @@ impl World {
         self.tell_of(Command::SteerRollout { service: key(name)?.0, how })
     }
 
+    fn reconcile(&mut self) -> Plan {
+        self.work.advance(&self.state);
+        let plan = reconcile_listed(&self.work, &self.leases, self.now);
+        assert_eq!(plan, reconcile(&self.state, &self.leases, self.now), "a service is missing from the worklist");
+        plan
+    }
+
     /// Plans until there is nothing to do, and shows each plan.
     fn settle(&mut self) -> Done {
         for _ in 0..PLANS_MAX {
             self.leases.observe_loop(self.now, self.now);
-            let plan = reconcile(&self.state, &self.leases, self.now);
+            let plan = self.reconcile();
             let text = self.readable(&plan.to_string());
             if plan.is_empty() {
                 self.say(if text.is_empty() { "settled".to_owned() } else { format!("{}\nsettled", text.trim_end()) });
@@ -270,7 +281,7 @@ impl World {
 
     fn plan(&mut self) -> Done {
         self.leases.observe_loop(self.now, self.now);
-        let plan = reconcile(&self.state, &self.leases, self.now);
+        let plan = self.reconcile();
         let text = self.readable(&plan.to_string());
         self.say(if text.is_empty() { "nothing to do".to_owned() } else { text });
         Ok(())

@@ -191,20 +191,7 @@ impl Site {
 
     /// The same on an engine that was there before.
     pub fn run_agent_on(&self, engine: FakeRuntime, name: &str, door: Door) -> Guest {
-        let config = agent::Config {
-            data_dir: self.dir.path().join(name),
-            door,
-            docker: "unix:///nowhere.sock".into(),
-            labels: [("name".to_owned(), name.to_owned())].into(),
-            allow: Default::default(),
-            advertised: Default::default(),
-            pulse: agent::watchdog::Watchdog::default(),
-            halt: tokio_util::sync::CancellationToken::new(),
-        };
-        engine.add_to_registry("img:1", ImageInfo::default());
-        let stop = CancellationToken::new();
-        let task = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));
-        Guest { engine, stop, task }
+        Guest::start(engine, self.dir.path(), name, door)
     }
 
     /// How an agent joins with the token in a file.
@@ -234,6 +221,24 @@ impl Site {
 // === impl Guest ===
 
 impl Guest {
+    /// Its data are in `dir/name`.
+    pub fn start(engine: FakeRuntime, dir: &Path, name: &str, door: Door) -> Guest {
+        let config = agent::Config {
+            data_dir: dir.join(name),
+            door,
+            docker: "unix:///nowhere.sock".into(),
+            labels: [("name".to_owned(), name.to_owned())].into(),
+            allow: Default::default(),
+            advertised: Default::default(),
+            pulse: agent::watchdog::Watchdog::default(),
+            halt: tokio_util::sync::CancellationToken::new(),
+        };
+        engine.add_to_registry("img:1", ImageInfo::default());
+        let stop = CancellationToken::new();
+        let task = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));
+        Guest { engine, stop, task }
+    }
+
     /// Ends it, or tells how it ended.
     pub async fn stop(self) -> Result<(), agent::AgentError> {
         self.stop.cancel();

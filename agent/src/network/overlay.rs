@@ -3,8 +3,10 @@
 //! A tunnel's entries are written when it changes, and those of a few tunnels again each second, in turn. That repairs
 //! them without reading back some thousand entries. `kernel` calls this, and loads the rules that go with it.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use netlink_packet_route::AddressFamily;
@@ -44,7 +46,7 @@ pub struct Tunnel {
 pub(super) struct Overlay {
     pub(super) tunnels: Vec<Tunnel>,
     /// The nodes that `tunnels` was worked out from, and when.
-    planned: Option<(Vec<OverlayNode>, Instant)>,
+    planned: Option<(Arc<Vec<OverlayNode>>, Instant)>,
     /// What was last written into the kernel; `None` before the first time.
     written: Option<Vec<Tunnel>>,
     device: Option<Device>,
@@ -112,17 +114,8 @@ impl Overlay {
 
     /// Puts the tunnels into the kernel, and probes them. Returns whether another program had removed something.
     pub(super) fn write(&mut self, plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
+        let was_replaced = self.update_encryption(plan)?;
         let mut written = self.written.take();
-        let before = self.encryption.take();
-        self.encryption = self.write_wireguard(plan);
-        if self.encryption.is_none() && (before.is_some() || written.is_none()) {
-            wireguard::remove(plan.node)?;
-        }
-        let was_replaced =
-            matches!((&before, &self.encryption), (Some(Ok(old)), now @ Some(_)) if *now != Some(Ok(*old)));
-        if self.encryption.is_some() && self.encryption != before {
-            written = None;
-        }
         let (Some(local), Some(mtu), Some(ranges)) =
             (self.local_address(plan), smallest_mtu(&self.tunnels), plan.table.ranges)
         else {
@@ -147,22 +140,23 @@ impl Overlay {
         }
         let (mut repaired, written) = (!is_plugged_in || was_replaced, written.unwrap_or_default());
         self.turn = (self.turn + 1) % self.tunnels.len().div_ceil(REWRITTEN);
-        for (_, tunnel) in
-            self.tunnels.iter().enumerate().filter(|(at, t)| at / REWRITTEN == self.turn || !written.contains(t))
-        {
+        let (before, wanted) = (by_gateway(&written), by_gateway(&self.tunnels));
+        for (at, tunnel) in self.tunnels.iter().enumerate() {
+            let old = before.get(&tunnel.network.gateway);
+            if at / REWRITTEN != self.turn && old == Some(&tunnel) {
+                continue;
+            }
             let (host, via) = match (tunnel.transport, &self.encryption) {
                 (Transport::Plain, _) => (tunnel.host, None),
                 (_, Some(Ok(index))) => (inner_address(tunnel.network.gateway), Some(*index)),
                 _ => (inner_address(tunnel.network.gateway), Some(LOOPBACK_INDEX)),
             };
             let was_missing = device.vxlan.put_peer(&tunnel.network, host, via, tunnel.mtu)?;
-            repaired |= was_missing && written.iter().any(|old| old.network == tunnel.network);
+            repaired |= was_missing && old.is_some();
         }
         let placeholder = ranges.services.address();
         if written != self.tunnels {
-            device
-                .vxlan
-                .retain_peers(|via| via == placeholder || self.tunnels.iter().any(|t| t.network.gateway == via))?;
+            device.vxlan.retain_peers(|via| via == placeholder || wanted.contains_key(&via))?;
         }
         repaired |=
             route_back_to_entry(device.vxlan, plan.network.gateway, bridge, placeholder, mtu)? && !written.is_empty();
@@ -172,6 +166,20 @@ impl Overlay {
         }
         self.written = Some(self.tunnels.clone());
         Ok(repaired)
+    }
+
+    /// Creates or removes the WireGuard device. Returns whether one that worked had to be replaced.
+    fn update_encryption(&mut self, plan: &NetworkPlan) -> io::Result<bool> {
+        let now = self.write_wireguard(plan);
+        if now.is_none() && (self.encryption.is_some() || self.written.is_none()) {
+            wireguard::remove(plan.node)?;
+        }
+        if now.is_some() && now != self.encryption {
+            // The tunnels' entries name the device.
+            self.written = None;
+        }
+        let before = std::mem::replace(&mut self.encryption, now);
+        Ok(matches!((before, &self.encryption), (Some(Ok(old)), Some(Ok(new))) if old != *new))
     }
 
     /// `None` if no tunnel is encrypted.
@@ -229,6 +237,10 @@ impl Overlay {
 
 pub(super) fn smallest_mtu(tunnels: &[Tunnel]) -> Option<u32> {
     tunnels.iter().map(|tunnel| tunnel.mtu).min()
+}
+
+fn by_gateway(tunnels: &[Tunnel]) -> BTreeMap<Ipv4Addr, &Tunnel> {
+    tunnels.iter().map(|tunnel| (tunnel.network.gateway, tunnel)).collect()
 }
 
 fn own_node(plan: &NetworkPlan) -> Option<&OverlayNode> {

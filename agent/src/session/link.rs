@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 use hyper_util::rt::TokioIo;
 use proto::id::{BlobDigest, NodeId};
-use proto::limits::MESSAGE_MAX_BYTES;
+use proto::limits::{MESSAGE_MAX_BYTES, SERVER_MESSAGE_MAX_BYTES};
 use proto::peer::Remote;
 use proto::v1;
 use proto::v1::agents_client::AgentsClient;
@@ -75,7 +75,9 @@ fn endpoint() -> Endpoint {
 }
 
 fn client(channel: Channel) -> AgentsClient<Channel> {
-    AgentsClient::new(channel).max_decoding_message_size(MESSAGE_MAX_BYTES).max_encoding_message_size(MESSAGE_MAX_BYTES)
+    AgentsClient::new(channel)
+        .max_decoding_message_size(SERVER_MESSAGE_MAX_BYTES)
+        .max_encoding_message_size(MESSAGE_MAX_BYTES)
 }
 
 // === impl Host ===

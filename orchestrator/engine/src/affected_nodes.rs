@@ -1,6 +1,6 @@
 //! Computes which nodes a State change may affect, so that only their assignments are recomputed.
 //!
-//! Conservative: a listed node may turn out unchanged. Cheap for small changes. Used by `dispatcher` and the simulator.
+//! Conservative: a listed node may turn out unchanged. Cheap for small changes. Used by `assignment`.
 
 use proto::assignment::Desired;
 use proto::id::NodeId;
@@ -10,15 +10,6 @@ use std::sync::Arc;
 
 use super::model::Service;
 use super::state::State;
-
-/// Which data sent to agents may have changed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChangeImpact {
-    /// The nodes whose assignment sets may differ in more than their revision.
-    pub sets: AffectedNodes,
-    /// The endpoint table may differ, apart from its revision.
-    pub names: bool,
-}
 
 /// The nodes whose assignment sets may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,36 +29,33 @@ impl AffectedNodes {
     }
 }
 
-/// Diffs two States to find which assignment sets, and whether the endpoint table, may have changed.
-pub fn news(before: &State, after: &State) -> ChangeImpact {
+/// The nodes whose assignment sets may differ in more than their revision.
+pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
     let moved = before.cluster() != after.cluster() || before.epoch() != after.epoch();
     if moved || before.version() != after.version() {
-        return ChangeImpact { sets: AffectedNodes::All, names: true };
+        return AffectedNodes::All;
     }
-    let (mut nodes, mut all, mut names) = (BTreeSet::new(), false, !before.servers().eq(after.servers()));
+    let (mut nodes, mut all) = (BTreeSet::new(), false);
     for [old, new] in State::services_moved(before, after) {
-        names = true;
         // Every node forwards every published port.
         all |= forwarded(old) != forwarded(new);
         // Assignments include the service's restart policy and health check.
         nodes.extend(old.or(new).into_iter().flat_map(|service| after.tasks_of(&service.key)).map(|task| task.node));
     }
     for task in State::tasks_moved(before, after).flatten().flatten() {
-        names = true;
         nodes.insert(task.node);
         // The old task's drain time depends on whether a prepared replacement is waiting for it.
         if task.desired == Desired::Prepare {
-            nodes.extend(after.tasks_of(&task.service).filter(|other| other.slot == task.slot).map(|other| other.node));
+            nodes.extend(after.tasks_in(&task.service, task.slot).map(|other| other.node));
         }
     }
     nodes.extend(State::volumes_moved(before, after).flatten().flatten().map(|volume| volume.key.node));
     for [old, new] in State::nodes_moved(before, after) {
-        names |= old.map(|node| (node.is_up(), &node.info)) != new.map(|node| (node.is_up(), &node.info));
         if old.map(|node| (&node.network, &node.verdicts)) != new.map(|node| (&node.network, &node.verdicts)) {
             nodes.extend(old.or(new).map(|node| node.info.id));
         }
     }
-    ChangeImpact { sets: if all { AffectedNodes::All } else { AffectedNodes::These(nodes) }, names }
+    if all { AffectedNodes::All } else { AffectedNodes::These(nodes) }
 }
 
 /// The ports of a service that all nodes publish.

@@ -4,25 +4,67 @@ use proto::assignment::{Assignment, AssignmentSet, Desired, Forward};
 use proto::id::{ClusterId, NodeId, SessionId};
 use proto::limits::UPDATE_DEADLINE_DEFAULT_MS;
 use proto::spec::PortMode;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::model::{Node, Task};
+use super::affected_nodes::{AffectedNodes, affected_nodes};
+use super::model::Task;
 use super::state::State;
 
 /// What the node should run, those to stop included; `None` when State does not know it.
 pub fn assignments(state: &State, node: NodeId, session: SessionId) -> Option<AssignmentSet> {
-    let host = state.node(node)?;
-    Some(AssignmentSet {
-        cluster: state.cluster().unwrap_or(ClusterId(0)),
-        epoch: state.epoch(),
-        node,
-        session,
-        revision: state.revision(),
-        network: host.network,
-        tasks: state.tasks_on(node).map(|t| (t.id, assignment(state, t))).collect(),
-        forwards: forwards(state),
-        verdicts: host.verdicts.clone(),
-        remove_volumes: volumes_to_remove(state, host),
-    })
+    AssignmentProjection::new(state).of(node, session)
+}
+
+/// A State with what would otherwise be searched for again for each node.
+#[derive(Debug, Clone)]
+pub struct AssignmentProjection {
+    state: State,
+    forwards: Arc<[Forward]>,
+    volumes_to_remove: BTreeMap<NodeId, Vec<String>>,
+}
+
+impl AssignmentProjection {
+    pub fn new(state: &State) -> AssignmentProjection {
+        AssignmentProjection {
+            state: state.clone(),
+            forwards: forwards(state).into(),
+            volumes_to_remove: volumes_to_remove(state),
+        }
+    }
+
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Moves on to a later State.
+    pub fn advance(&mut self, state: &State) -> AffectedNodes {
+        let before = std::mem::replace(&mut self.state, state.clone());
+        let affected = affected_nodes(&before, state);
+        if affected == AffectedNodes::All {
+            self.forwards = forwards(state).into();
+        }
+        if State::volumes_moved(&before, state).flatten().flatten().any(|volume| volume.removing) {
+            self.volumes_to_remove = volumes_to_remove(state);
+        }
+        affected
+    }
+
+    pub fn of(&self, node: NodeId, session: SessionId) -> Option<AssignmentSet> {
+        let (state, host) = (&self.state, self.state.node(node)?);
+        Some(AssignmentSet {
+            cluster: state.cluster().unwrap_or(ClusterId(0)),
+            epoch: state.epoch(),
+            node,
+            session,
+            revision: state.revision(),
+            network: host.network,
+            tasks: state.tasks_on(node).map(|t| (t.id, assignment(state, t))).collect(),
+            forwards: self.forwards.to_vec(),
+            verdicts: host.verdicts.clone(),
+            remove_volumes: self.volumes_to_remove.get(&node).cloned().unwrap_or_default(),
+        })
+    }
 }
 
 fn assignment(state: &State, task: &Task) -> Assignment {
@@ -53,8 +95,8 @@ fn assignment(state: &State, task: &Task) -> Assignment {
 /// Clients that are still connected are waited for while another task serves the new ones. One whose successor cannot start
 /// before it has stopped keeps to its time.
 fn drain_max_ms(state: &State, task: &Task) -> u64 {
-    let waits = |other: &Task| other.slot == task.slot && other.desired == Desired::Prepare;
-    if task.drain_ms == 0 || state.tasks_of(&task.service).any(|other| waits(other)) {
+    let waits = |other: &Task| other.desired == Desired::Prepare;
+    if task.drain_ms == 0 || state.tasks_in(&task.service, task.slot).any(|other| waits(other)) {
         return 0;
     }
     state.service(&task.service).map_or(0, |service| service.spec.drain_max_ms())
@@ -71,7 +113,10 @@ fn forwards(state: &State) -> Vec<Forward> {
     forwards
 }
 
-fn volumes_to_remove(state: &State, node: &Node) -> Vec<String> {
-    let mine = state.volumes().filter(|v| v.key.node == node.info.id && v.removing);
-    mine.map(|v| v.docker_name.clone()).collect()
+fn volumes_to_remove(state: &State) -> BTreeMap<NodeId, Vec<String>> {
+    let mut by_node: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
+    for volume in state.volumes().filter(|volume| volume.removing) {
+        by_node.entry(volume.key.node).or_default().push(volume.docker_name.clone());
+    }
+    by_node
 }

@@ -2,7 +2,7 @@
 
 use proto::assignment::Desired;
 use proto::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
-use proto::id::ServiceKey;
+use proto::id::{NodeId, ServiceKey};
 use proto::ranges::only_v4;
 use proto::spec::EndpointMode;
 use proto::task_state::Phase;
@@ -38,7 +38,7 @@ impl EndpointProjection {
             epoch: state.epoch(),
             revision: state.revision(),
             services: state.services().map(|service| (service.key.clone(), entry(state, service, &internal))).collect(),
-            nodes: overlay_nodes(state),
+            nodes: overlay_nodes(state).into(),
             ranges: state.ranges().and_then(|r| r.nets()),
         };
         EndpointProjection { table, state: state.clone(), internal }
@@ -62,8 +62,8 @@ impl EndpointProjection {
         let table = &mut self.table;
         let mut changed = replace(&mut table.epoch, state.epoch());
         changed |= replace(&mut table.ranges, state.ranges().and_then(|r| r.nets()));
-        if State::nodes_moved(&before, state).next().is_some() || !before.servers().eq(state.servers()) {
-            changed |= replace(&mut table.nodes, overlay_nodes(state));
+        if changed_nodes(&before, state).next().is_some() || !before.servers().eq(state.servers()) {
+            changed |= replace(&mut table.nodes, overlay_nodes(state).into());
         }
         for key in concerned {
             let now = state.service(&key).map(|service| Arc::new(entry(state, service, &self.internal)));
@@ -83,7 +83,7 @@ impl EndpointProjection {
 
     /// The services whose entries may differ.
     fn concerned(&self, before: &State, after: &State) -> BTreeSet<ServiceKey> {
-        let on_nodes = State::nodes_moved(before, after).flatten().flatten().flat_map(|n| after.tasks_on(n.info.id));
+        let on_nodes = changed_nodes(before, after).flat_map(|node| after.tasks_on(node));
         let tasks = State::tasks_moved(before, after).flatten().flatten().chain(on_nodes);
         let services = State::services_moved(before, after).flatten().flatten();
         let direct: BTreeSet<&ServiceKey> = tasks.map(|t| &t.service).chain(services.map(|s| &s.key)).collect();
@@ -96,6 +96,14 @@ impl EndpointProjection {
         let borrowers = projects.into_iter().flat_map(|project| after.services_of(project)).filter(borrows);
         borrowers.map(|service| &service.key).chain(direct.iter().copied()).cloned().collect()
     }
+}
+
+/// The nodes that differ in what the table shows. A node's record also changes with each task that it gets.
+fn changed_nodes<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = NodeId> {
+    State::nodes_moved(before, after).filter_map(|versions| {
+        let [old, new] = versions.map(|node| node.map(|node| (&node.info, node.is_up(), node.network)));
+        old.or(new).filter(|_| old != new).map(|(info, ..)| info.id)
+    })
 }
 
 /// Returns whether the value is another.

@@ -28,7 +28,7 @@ pub mod reconcile;
 pub mod state;
 pub mod words;
 
-pub use assignment::assignments;
+pub use assignment::{AssignmentProjection, assignments};
 pub use command::{Command, Stamped, Steer};
 pub use endpoint::{EndpointProjection, endpoints};
 pub use lease::Leases;

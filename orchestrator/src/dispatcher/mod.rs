@@ -4,6 +4,7 @@
 
 pub mod delivery_state;
 mod deregistration;
+mod projections;
 mod session;
 pub mod sessions;
 mod streams;
@@ -25,17 +26,16 @@ use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
 use crate::access::CallContext;
-use crate::engine::affected_nodes::news;
 use crate::engine::images::unused;
 use crate::engine::model::Task;
-use crate::engine::{Command, EndpointProjection, Outcome, State};
+use crate::engine::{Command, Outcome, State};
 use crate::leader::LeaseEvent;
 use crate::pki::certificates::AuthorityWatch;
 use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, Clock, RaftHandle};
 use crate::switchboard::{Pushed, Switchboard};
-use proto::endpoint::EndpointTable;
+use projections::Projections;
 use sessions::Sessions;
 
 /// Messages that may wait for a slow agent.
@@ -50,11 +50,9 @@ pub struct Dispatcher {
 struct Inner {
     raft: RaftHandle,
     state: watch::Receiver<Arc<State>>,
-    tables: watch::Receiver<Arc<EndpointTable>>,
+    projections: Projections,
     /// The endpoint table that each node has confirmed to be in effect.
     loaded: Mutex<BTreeMap<NodeId, Revision>>,
-    /// The server addresses to advertise to agents.
-    servers: watch::Receiver<Vec<String>>,
     leases: mpsc::UnboundedSender<LeaseEvent>,
     switchboard: Switchboard,
     sealer: Arc<Sealer>,
@@ -77,7 +75,6 @@ struct Line {
 // === impl Dispatcher ===
 
 impl Dispatcher {
-    /// Also spawns a task that computes the endpoint table once per State change, for all sessions.
     pub fn new(
         raft: RaftHandle,
         leases: mpsc::UnboundedSender<LeaseEvent>,
@@ -87,19 +84,14 @@ impl Dispatcher {
         clock: Arc<dyn Clock>,
     ) -> Dispatcher {
         let state = raft.state();
-        let first = state.borrow().clone();
-        let endpoints = EndpointProjection::new(&first);
-        let (table_sender, tables) = watch::channel(Arc::new(endpoints.table().clone()));
-        let (server_sender, servers) = watch::channel(addresses(&first));
         let sessions = SharedSessions::default();
-        tokio::spawn(project(first, endpoints, state.clone(), table_sender, server_sender, sessions.clone()));
+        let projections = Projections::start(state.clone(), sessions.clone());
         Dispatcher {
             inner: Arc::new(Inner {
                 raft,
                 state,
-                tables,
+                projections,
                 loaded: Mutex::default(),
-                servers,
                 leases,
                 switchboard,
                 sealer,
@@ -114,33 +106,6 @@ impl Dispatcher {
 /// The addresses on which servers listen for agents. Servers with only unix sockets are omitted.
 fn addresses(state: &State) -> Vec<String> {
     state.servers().map(|server| server.info.peers.clone()).filter(|address| !address.is_empty()).collect()
-}
-
-/// On each State change, updates the shared endpoint table and server list, and wakes the affected nodes' sessions.
-async fn project(
-    mut seen: Arc<State>,
-    mut endpoints: EndpointProjection,
-    mut states: watch::Receiver<Arc<State>>,
-    tables: watch::Sender<Arc<EndpointTable>>,
-    servers: watch::Sender<Vec<String>>,
-    sessions: SharedSessions,
-) {
-    while states.changed().await.is_ok() {
-        let state = states.borrow_and_update().clone();
-        let before = std::mem::replace(&mut seen, state.clone());
-        let news = news(&before, &state);
-        locked(&sessions).all().filter(|(node, _)| news.sets.has(*node)).for_each(|(_, line)| line.news.notify_one());
-        servers.send_if_modified(|known| {
-            let now = addresses(&state);
-            std::mem::replace(known, now.clone()) != now
-        });
-        if news.names && endpoints.advance(&state) {
-            tables.send_replace(Arc::new(endpoints.table().clone()));
-        }
-        if tables.is_closed() {
-            return;
-        }
-    }
 }
 
 fn locked(sessions: &SharedSessions) -> std::sync::MutexGuard<'_, Sessions<Line>> {

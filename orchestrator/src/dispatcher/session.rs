@@ -21,9 +21,10 @@ use tonic::{Status, Streaming};
 
 use super::delivery_state::DeliveryState;
 use super::deregistration::DrainingTasks;
+use super::projections::{Projections, SharedTable};
 use super::{Inner, Line};
 use crate::access::{self, Caller};
-use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, State, WIREGUARD, assignments};
+use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, State, WIREGUARD};
 use crate::enrolment;
 use crate::leader::LeaseEvent;
 use crate::raft::{Applied, ProposeError};
@@ -166,12 +167,11 @@ impl Session {
 
     /// Sends the assignment set and the endpoint table when they change, skipping intermediate versions.
     async fn write_changes(self: Arc<Self>) {
-        let mut tables = self.door.tables.clone();
-        let mut servers = self.door.servers.clone();
+        let Projections { sets, mut tables, mut servers } = self.door.projections.clone();
         self.news.notify_one();
         servers.mark_changed();
-        let mut version = self.door.state.borrow().version();
-        let (mut sent_table, mut draining) = (Arc::default(), DrainingTasks::default());
+        let mut version = sets.borrow().state().version();
+        let (mut sent_table, mut draining) = (Arc::<SharedTable>::default(), DrainingTasks::default());
         let mut confirmations = tokio::time::interval(CONFIRMATIONS_EVERY);
         confirmations.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -179,7 +179,8 @@ impl Session {
                 () = self.fence.cancelled() => return,
                 () = self.sender.closed() => return,
                 () = self.news.notified() => {
-                    let state = self.door.state.borrow().clone();
+                    let sets = sets.borrow().clone();
+                    let state = sets.state();
                     // Older State versions dropped some reported fields. Resend the set so the agent reports them
                     // again.
                     if std::mem::replace(&mut version, state.version()) != state.version() {
@@ -188,8 +189,8 @@ impl Session {
                     if self.delivery().table().is_none() {
                         tables.mark_changed();
                     }
-                    let Some(set) = assignments(&state, self.node, self.id) else {
-                        if state.was_node_removed(self.node) {
+                    let Some(set) = sets.of(self.node, self.id) else {
+                        if self.door.state.borrow().was_node_removed(self.node) {
                             // The agent learns of the removal when it reconnects.
                             return self.fence.cancel();
                         }
@@ -207,11 +208,11 @@ impl Session {
                 changed = tables.changed() => {
                     if changed.is_err() { return }
                     let table = tables.borrow_and_update().clone();
-                    if !self.send(self.table_message(&table, &sent_table)).await { return }
+                    if !self.send(self.table_message(&table, &sent_table.table)).await { return }
                     sent_table = table;
                 }
                 _ = confirmations.tick(), if self.takes_changes && draining.any_waits() => {
-                    let Some(news) = draining.check(&sent_table, &self.door.loaded()) else { continue };
+                    let Some(news) = draining.check(&sent_table.table, &self.door.loaded()) else { continue };
                     let waits_for = news.into_iter().map(|(task, items)| (task.0, v1::StringList { items })).collect();
                     if !self.send(ToAgent::Deregistrations(v1::Deregistrations { waits_for })).await { return }
                 }
@@ -220,7 +221,8 @@ impl Session {
     }
 
     /// The whole table at first, and after the agent missed something; else its changes.
-    fn table_message(&self, table: &EndpointTable, previous: &EndpointTable) -> ToAgent {
+    fn table_message(&self, shared: &SharedTable, previous: &EndpointTable) -> ToAgent {
+        let table = &shared.table;
         let has_previous = {
             let mut delivery = self.delivery();
             let had = delivery.table();
@@ -228,7 +230,7 @@ impl Session {
             had.is_some()
         };
         match self.takes_changes && has_previous {
-            true => ToAgent::EndpointChanges((&table.changes_since(previous)).into()),
+            true => ToAgent::EndpointChanges(shared.changes_since(previous)),
             false => ToAgent::Endpoints(table.into()),
         }
     }

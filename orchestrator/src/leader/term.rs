@@ -6,7 +6,8 @@ use proto::id::{NodeId, ServerId};
 use proto::limits::HEARTBEAT_MS;
 use proto::revision::Time;
 
-use crate::engine::{Command, Leases, Plan, STATE_VERSION, State, next_deadline, reconcile};
+use crate::engine::reconcile::{Worklist, next_deadline_listed, reconcile_listed};
+use crate::engine::{Command, Leases, Plan, STATE_VERSION, State};
 
 /// Pause after a plan of which nothing was accepted or whose outcome is unknown, in milliseconds.
 pub const PAUSE_MS: u64 = 50;
@@ -28,6 +29,7 @@ pub enum LeaseEvent {
 #[derive(Debug, Clone)]
 pub struct LeaderTerm {
     leases: Leases,
+    work: Worklist,
     began: Time,
     /// When the next round is due.
     expected: Time,
@@ -56,16 +58,23 @@ pub fn raised(state: &State, own: ServerId) -> Option<Command> {
 
 impl LeaderTerm {
     pub fn begin(state: &State, now: Time) -> LeaderTerm {
-        LeaderTerm { leases: Leases::new_term(state, now), began: now, expected: now, proposed: now }
+        LeaderTerm {
+            leases: Leases::new_term(state, now),
+            work: Worklist::new(state),
+            began: now,
+            expected: now,
+            proposed: now,
+        }
     }
 
     /// Runs one reconcile round. After proposing a non-empty plan, call `proposed` and start the next round at once.
     pub fn round(&mut self, state: &State, now: Time) -> Round {
         self.leases.observe_loop(now, self.expected);
         self.leases.meet(state, now);
-        let plan = reconcile(state, &self.leases, now);
+        self.work.advance(state);
+        let plan = reconcile_listed(&self.work, &self.leases, now);
         self.proposed = now;
-        let deadline = if plan.is_empty() { next_deadline(state, &self.leases, now) } else { None };
+        let deadline = if plan.is_empty() { next_deadline_listed(&self.work, &self.leases, now) } else { None };
         let sleep_ms = deadline.map_or(SLEEP_MAX_MS, |d| d.since_ms(now)).clamp(1, SLEEP_MAX_MS);
         self.expected = now.after_ms(sleep_ms);
         Round { plan, sleep_ms }

@@ -10,7 +10,7 @@ use super::{ConvertError, hex_id, list_from, list_to, or_default, parsed_list, r
 use crate::endpoint::{
     Endpoint, EndpointChanges, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork,
 };
-use crate::id::{ServiceKey, Slot, TaskId};
+use crate::id::{NodeId, ServiceKey, Slot, TaskId};
 use crate::overlay::OverlayNode;
 use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
@@ -27,7 +27,6 @@ mirror!(OverlayNode {
     encrypt: same,
     behind_nat: same
 });
-mirror!(EndpointChanges { changed: message, removed: list, same_nodes: same });
 mirror!(Ranges { containers: text, services: text });
 mirror!(ServiceNetwork {
     address: text_if,
@@ -95,7 +94,30 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             revision: Revision(w.revision),
             services,
             ranges,
-            nodes: list_from("nodes", w.nodes)?,
+            nodes: Arc::new(list_from("nodes", w.nodes)?),
+        })
+    }
+}
+
+impl From<&EndpointChanges> for v1::EndpointChanges {
+    fn from(c: &EndpointChanges) -> Self {
+        v1::EndpointChanges {
+            changed: Some((&c.changed).into()),
+            removed: list_to(&c.removed),
+            removed_tasks: c.removed_tasks.iter().map(|task| task.0).collect(),
+            removed_nodes: c.removed_nodes.iter().map(|node| node.0).collect(),
+        }
+    }
+}
+
+impl TryFrom<v1::EndpointChanges> for EndpointChanges {
+    type Error = ConvertError;
+    fn try_from(w: v1::EndpointChanges) -> Result<Self, ConvertError> {
+        Ok(EndpointChanges {
+            changed: required("changed", w.changed)?,
+            removed: list_from("removed", w.removed)?,
+            removed_tasks: w.removed_tasks.into_iter().map(TaskId).collect(),
+            removed_nodes: w.removed_nodes.into_iter().map(NodeId).collect(),
         })
     }
 }

@@ -405,7 +405,8 @@ fn table() -> EndpointTable {
             wireguard: node().wireguard,
             encrypt: true,
             behind_nat: true,
-        }],
+        }]
+        .into(),
         ranges: crate::ranges::choose_range(&[], 16),
     }
 }

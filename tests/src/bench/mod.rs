@@ -5,6 +5,7 @@
 
 pub mod doors;
 pub mod engine;
+pub mod fleet;
 pub mod idle;
 pub mod log;
 pub mod many_services;
@@ -13,5 +14,8 @@ pub mod network;
 pub mod replicas;
 pub mod report;
 pub mod restart;
+pub mod scale;
+pub mod streams;
 pub mod used;
+mod world;
 pub mod writes;

@@ -6,14 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use tests::bench::report::Report;
-use tests::bench::{doors, engine, idle, log, names, network, replicas, restart, writes};
+use tests::bench::{doors, engine, fleet, idle, log, names, network, replicas, restart, scale, streams, writes};
 
 /// What loads a server shares its processors, and is to cost little.
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 9] = ["engine", "log", "doors", "writes", "restart", "replicas", "names", "network", "idle"];
-const USAGE: &str = "bench [PART...] [--idle-minutes N], PART one of engine log doors writes restart replicas names network idle; all without one";
+const PARTS: &[&str] = &[
+    "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network", "idle",
+];
+const USAGE: &str = "bench [PART...] [--idle-minutes N], PART one of engine scale fleet streams log doors writes restart replicas names network idle; all without one";
 
 fn main() -> ExitCode {
     // The other processes of the part `doors`.
@@ -76,7 +78,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<(Vec<String>, u64), 
         }
     }
     if parts.is_empty() {
-        parts = PARTS.map(str::to_owned).to_vec();
+        parts = PARTS.iter().map(ToString::to_string).collect();
     }
     Ok((parts, minutes))
 }
@@ -84,6 +86,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<(Vec<String>, u64), 
 fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> {
     match part {
         "engine" => engine::run(report),
+        "scale" => return scale::run(report),
+        "fleet" => return fleet::run(report),
+        "streams" => return streams::run(report),
         "doors" => return doors::run(report),
         "log" => return log::run(report, &directory()),
         "writes" => return writes::run(report, &directory()),

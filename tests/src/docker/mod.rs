@@ -12,6 +12,7 @@ pub mod dev;
 pub mod engine;
 pub mod figures;
 pub mod host;
+pub mod laptop;
 pub mod load;
 pub mod netns;
 pub mod node;

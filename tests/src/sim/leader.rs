@@ -5,9 +5,10 @@
 
 use orchestrator::dispatcher::delivery_state::DeliveryState;
 use orchestrator::dispatcher::sessions::Sessions;
-use orchestrator::engine::affected_nodes::news;
 use orchestrator::engine::model::Asker;
-use orchestrator::engine::{Command, EndpointProjection, Leases, Outcome, Stamped, State, assignments, endpoints};
+use orchestrator::engine::{
+    AssignmentProjection, Command, EndpointProjection, Leases, Outcome, Stamped, State, assignments, endpoints,
+};
 use orchestrator::leader::LeaseEvent;
 use orchestrator::leader::term::{LeaderTerm, PAUSE_MS, raised};
 use proto::assignment::AssignmentSet;
@@ -51,8 +52,6 @@ pub struct Leader {
     sessions: Sessions<u64>,
     table: Arc<EndpointTable>,
     endpoints: EndpointProjection,
-    /// The State that the table is of.
-    projected: State,
     proposing: bool,
     wake: u64,
     publishing: bool,
@@ -69,7 +68,7 @@ pub struct Link {
     session: SessionId,
     told: DeliveryState,
     /// The State by which it was last told; none: whatever is true is news.
-    seen: Option<State>,
+    seen: Option<AssignmentProjection>,
 }
 
 #[derive(Debug, Clone)]
@@ -110,7 +109,6 @@ impl Leader {
             sessions: Sessions::default(),
             table: Arc::default(),
             endpoints: EndpointProjection::new(&State::empty()),
-            projected: State::empty(),
             proposing: false,
             wake: 0,
             publishing: false,
@@ -181,7 +179,6 @@ impl World {
         leader.judgement = LeaderTerm::begin(&self.state, leader.base);
         leader.endpoints = EndpointProjection::new(&self.state);
         leader.table = Arc::new(leader.endpoints.table().clone());
-        leader.projected = self.state.clone();
         if self.leader.term > 1 {
             self.saw(Trouble::LeaderChange);
         }
@@ -389,9 +386,7 @@ impl World {
             return;
         }
         self.leader.publishing = false;
-        let before = std::mem::replace(&mut self.leader.projected, self.state.clone());
         if self.leader.endpoints.advance(&self.state) {
-            assert!(news(&before, &self.state).names, "names moved and nobody is told");
             let changes = self.leader.endpoints.table().changes_since(&self.leader.table);
             Arc::make_mut(&mut self.leader.table).apply(changes);
         }
@@ -412,11 +407,13 @@ impl World {
         let (id, node) = (link.id, self.agents[agent].info.id);
         let mut messages = Vec::new();
         // Production looks at the sets of those only whom the change concerns.
-        let is_concerned = link.seen.replace(state.clone()).is_none_or(|seen| news(&seen, state).sets.has(node));
+        let is_concerned = link.seen.as_mut().is_none_or(|seen| seen.advance(state).has(node));
         if let Some(set) = assignments(state, node, link.session)
             && link.told.is_news(&set)
         {
             assert!(is_concerned, "the set of {node} moved and it is not told");
+            let seen = link.seen.get_or_insert_with(|| AssignmentProjection::new(state));
+            assert_eq!(seen.of(node, link.session).as_ref(), Some(&set), "the projection is out of date");
             let wire = proto::v1::AssignmentSet::from(&set);
             let read = AssignmentSet::try_from(wire).expect("a set survives the wire");
             assert_eq!(read, set, "the wire changes a set");

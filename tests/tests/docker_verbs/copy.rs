@@ -1,6 +1,6 @@
 //! `ctl cp`.
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 pub fn trees_go_there_and_back(laptop: &Laptop) {
     laptop.ok("mkdir -p 'tree/a b/空'; head -c 3000000 /dev/urandom >tree/big; chmod 751 tree/big 'tree/a b'

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 pub fn streams_and_exit_codes_pass(laptop: &Laptop) {
     let said = laptop.sh("ctl exec -u 7 -w /bin -e A='b ü' web -- sh -c 'echo $A $(id -u) $PWD; echo no >&2; exit 42'");

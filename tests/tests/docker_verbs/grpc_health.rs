@@ -4,7 +4,7 @@ use tests::docker::dev::project;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic_health::ServingStatus;
 
-use crate::laptop::{IDLE, Laptop, far};
+use tests::docker::laptop::{IDLE, Laptop, far};
 
 pub fn follows_the_serving_status(laptop: &Laptop) {
     let check = "x-wherry: {health: {grpc: {port: 7000, service: prices}, interval: 200ms, retries: 1}}";

@@ -1,6 +1,6 @@
 //! `ctl stop`, `start` and `restart`.
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 pub fn stop_and_start_keep_data_and_addresses(laptop: &Laptop) {
     let [server, far] = &laptop.cluster.hosts[..] else { panic!("two hosts") };

@@ -5,7 +5,6 @@
 mod copy;
 mod exec;
 mod grpc_health;
-mod laptop;
 mod lifecycle;
 mod metrics;
 mod observe;
@@ -13,19 +12,19 @@ mod port_forward;
 mod rights;
 mod run;
 
-use laptop::{Laptop, far};
+use tests::docker::laptop::{IDLE, Laptop, far};
 
 #[test]
 fn an_operator_reaches_into_tasks_on_another_host() {
-    let laptop = Laptop::new();
+    let laptop = Laptop::beside_two_hosts();
     laptop.apply(&[
-        far("web", laptop::IDLE, "tmpfs: [/scratch]"),
+        far("web", IDLE, "tmpfs: [/scratch]"),
         far(
             "echo",
             "while read line; do [ $line = quit ] && exit 7; echo got $line; done",
             "stdin_open: true | restart: 'no'",
         ),
-        far("frozen", laptop::IDLE, "read_only: true"),
+        far("frozen", IDLE, "read_only: true"),
     ]);
     exec::streams_and_exit_codes_pass(&laptop);
     exec::signals_pass_and_nothing_is_left_running(&laptop);
@@ -39,15 +38,11 @@ fn an_operator_reaches_into_tasks_on_another_host() {
 
 #[test]
 fn an_operator_runs_stops_and_observes_services_on_another_host() {
-    let laptop = Laptop::new();
+    let laptop = Laptop::beside_two_hosts();
     laptop.write("password", "sesame");
     let keys = "volumes: ['data:/data', /scratch] | secrets: [password] | environment: {A: unseen} | mem_limit: 64m";
     laptop.apply(&[
-        far(
-            "db",
-            &format!("echo x >>/data/starts; echo start $(wc -l </data/starts); echo other; {}", laptop::IDLE),
-            keys,
-        ),
+        far("db", &format!("echo x >>/data/starts; echo start $(wc -l </data/starts); echo other; {}", IDLE), keys),
         far(
             "web",
             "exec /shop hello",

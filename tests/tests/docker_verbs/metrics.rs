@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 const IN_USE: [&str; 2] = [
     include_str!("../../../packaging/prometheus/dashboard.json"),

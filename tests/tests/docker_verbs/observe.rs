@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 pub fn top_agrees_with_the_kernel(laptop: &Laptop) {
     const FILLED: u64 = 40 << 20;

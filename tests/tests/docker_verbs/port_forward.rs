@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Shutdown};
 
 use tests::docker::netns::echo;
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 pub fn reaches_the_containers_loopback(laptop: &Laptop) {
     laptop.cluster.hosts[1].task("p-web-1").net.serve("web", (Ipv4Addr::LOCALHOST, 7000));

@@ -1,6 +1,6 @@
 //! Who may reach into a task, through which server, and what the audit says of it.
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 pub fn hold_and_are_audited(laptop: &Laptop) {
     laptop.enrol("vera", &["--role", "viewer"]);

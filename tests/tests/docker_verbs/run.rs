@@ -1,6 +1,6 @@
 //! `ctl run`.
 
-use crate::laptop::Laptop;
+use tests::docker::laptop::Laptop;
 
 pub fn has_the_services_settings_and_passes_streams(laptop: &Laptop) {
     let script =

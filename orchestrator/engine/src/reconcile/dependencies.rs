@@ -13,7 +13,7 @@ use crate::reason::Reason;
 use crate::state::State;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
-    for service in draft.state.services().filter(|s| !s.removing) {
+    for service in draft.work.services().filter(|s| !s.removing) {
         for (name, dependency) in &service.spec.depends_on {
             if service.gates.contains_key(name) {
                 continue;

@@ -5,6 +5,7 @@ use proto::revision::Time;
 use std::collections::BTreeSet;
 
 use super::slot_set::SlotSet;
+use super::worklist::Worklist;
 use crate::model::Service;
 use crate::placement::{self, Placer};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
@@ -16,6 +17,7 @@ const PLAN_MAX_CHANGES: usize = 2_000;
 
 pub(super) struct Draft<'a> {
     pub(super) state: &'a State,
+    pub(super) work: &'a Worklist,
     pub(super) now: Time,
     pub(super) placer: Placer<'a>,
     /// The (service, dependency) conditions that this plan records as met.
@@ -32,8 +34,10 @@ pub(super) struct Draft<'a> {
 // === impl Draft ===
 
 impl<'a> Draft<'a> {
-    pub(super) fn new(state: &'a State, now: Time) -> Draft<'a> {
+    pub(super) fn new(work: &'a Worklist, now: Time) -> Draft<'a> {
+        let state = &work.state;
         Draft {
+            work,
             state,
             now,
             placer: Placer::new(state, now),

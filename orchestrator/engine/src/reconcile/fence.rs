@@ -3,15 +3,15 @@
 use proto::revision::Time;
 
 use super::draft::Draft;
+use super::worklist::Worklist;
 use crate::failover::lease_end;
 use crate::model::Brake;
 use crate::plan::Change;
 use crate::reason::Reason;
-use crate::state::State;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let (state, now) = (draft.state, draft.now);
-    for task in state.tasks().filter(|task| lease_end(state, task).is_some_and(|end| end <= now)) {
+    for task in draft.work.tasks().filter(|task| lease_end(state, task).is_some_and(|end| end <= now)) {
         let (Some(service), Some(node)) = (state.service(&task.service), state.node(task.node)) else { continue };
         // What cannot go elsewhere keeps its slot, and starts again with its node's next renewal.
         let stays = task.is_wanted() && (task.is_complete() || state.is_bound(service, task));
@@ -23,6 +23,6 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     }
 }
 
-pub(super) fn moments(state: &State) -> impl Iterator<Item = Time> {
-    state.tasks().filter_map(|task| lease_end(state, task))
+pub(super) fn moments(work: &Worklist) -> impl Iterator<Item = Time> {
+    work.tasks().filter_map(|task| lease_end(&work.state, task))
 }

@@ -5,6 +5,7 @@ use proto::task_state::Phase;
 
 use super::draft::Draft;
 use super::slots::is_heard;
+use super::worklist::Worklist;
 use crate::model::{Lifecycle, Service, Task};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
@@ -15,7 +16,7 @@ const START_WITHIN_MS: u64 = 3_600_000;
 
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     let state = draft.state;
-    for service in state.services().filter(|s| !s.removing && !s.is_active()) {
+    for service in draft.work.services().filter(|s| !s.removing && !s.is_active()) {
         let requires = || vec![Requires::Service(service.key.clone(), service.modified)];
         let stops = service.is_stopped() && !has_stopping_dependants(state, service);
         for task in state.tasks_of(&service.key).filter(|task| task.is_wanted()) {
@@ -32,9 +33,9 @@ pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     }
 }
 
-pub(super) fn next_deadline(state: &State, now: Time) -> Option<Time> {
-    let one_offs = state.services().filter(|service| service.is_one_off());
-    one_offs.flat_map(|s| state.tasks_of(&s.key).filter_map(|task| expiry(s, task))).filter(|at| *at > now).min()
+pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
+    let one_offs = work.services().filter(|service| service.is_one_off());
+    one_offs.flat_map(|s| work.state.tasks_of(&s.key).filter_map(|task| expiry(s, task))).filter(|at| *at > now).min()
 }
 
 fn has_stopping_dependants(state: &State, service: &Service) -> bool {

@@ -1,6 +1,6 @@
 //! The reconciler: compares desired with observed state in an ordered list of passes.
 //!
-//! Level-triggered: it reads the whole State, so startup, failover and normal operation share one code path.
+//! Level-triggered: it reads State and never an event, so startup, failover and normal operation share one code path.
 
 mod dependencies;
 mod draft;
@@ -18,6 +18,7 @@ mod slot_set;
 mod slots;
 mod strangers;
 mod volumes;
+mod worklist;
 
 use proto::revision::Time;
 
@@ -31,10 +32,16 @@ pub use dependencies::{blocking_gates, is_condition_met};
 pub use reap::BLOB_KEPT_MS;
 pub use slot_set::{SlotNode, SlotSet, slot_of};
 pub use slots::{SlotProgress, progress};
+pub use worklist::Worklist;
 
 /// Computes the changes to make now. Deterministic.
 pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
-    let mut draft = Draft::new(state, now);
+    reconcile_listed(&Worklist::of_all(state), leases, now)
+}
+
+/// The same plan, at the cost of the nodes and of the services that are not settled.
+pub fn reconcile_listed(work: &Worklist, leases: &Leases, now: Time) -> Plan {
+    let mut draft = Draft::new(work, now);
     liveness::pass(&mut draft, leases, now);
     fence::pass(&mut draft);
     volumes::pass(&mut draft);
@@ -51,12 +58,17 @@ pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
 
 /// The next time at which `reconcile` could return a different plan for the same State, if any.
 pub fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> {
-    let one_off = lifecycle::next_deadline(state, now);
-    let others = fence::moments(state).chain(volumes::moments(state)).chain(moves::moments(state));
+    next_deadline_listed(&Worklist::of_all(state), leases, now)
+}
+
+pub fn next_deadline_listed(work: &Worklist, leases: &Leases, now: Time) -> Option<Time> {
+    let state = &work.state;
+    let one_off = lifecycle::next_deadline(work, now);
+    let others = fence::moments(work).chain(volumes::moments(state)).chain(moves::moments(work));
     let hosts = others.filter(|at| *at > now).min();
     let lease = liveness::moments(state, leases, now).filter(|at| *at > now).min();
-    let rollout = rollout::next_deadline(state, now);
-    let reap = reap::next_deadline(state, now);
+    let rollout = rollout::next_deadline(work, now);
+    let reap = reap::next_deadline(work, now);
     let address = state.nodes().filter_map(|n| address_free_at(state, n, now)).min();
     [lease, hosts, rollout, reap, one_off, address].into_iter().flatten().min()
 }

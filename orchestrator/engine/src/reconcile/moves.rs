@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, done_at};
+use super::worklist::Worklist;
 use crate::model::{Service, Task};
 use crate::moves::{active_on, cause, stops_first};
 use crate::plan::{Change, Requires};
@@ -94,10 +95,11 @@ pub(super) fn refill(draft: &mut Draft<'_>) {
 }
 
 /// When refills are due, and when `monitor` and `delay` end in services that have a task to move.
-pub(super) fn moments(state: &State) -> impl Iterator<Item = Time> {
+pub(super) fn moments(work: &Worklist) -> impl Iterator<Item = Time> {
+    let state = &work.state;
     let drained = state.nodes().filter(|n| n.draining).flat_map(|n| state.tasks_on(n.info.id));
     let keys: BTreeSet<&ServiceKey> =
-        drained.chain(state.tasks().filter(|t| t.move_to.is_some())).map(|t| &t.service).collect();
+        drained.chain(work.tasks().filter(|t| t.move_to.is_some())).map(|t| &t.service).collect();
     let paced = keys.into_iter().filter_map(|key| state.service(key)).flat_map(|service| {
         let done = state.tasks_of(&service.key).filter_map(|task| done_at(service, task, false));
         done.flat_map(|at| [at, at.after_ms(service.policy().delay_ms)])

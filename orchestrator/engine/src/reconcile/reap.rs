@@ -2,9 +2,13 @@
 
 use proto::id::BlobDigest;
 use proto::revision::Time;
-use std::collections::BTreeSet;
+use proto::spec::FileMount;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::draft::Draft;
+use super::worklist::Worklist;
+use crate::model::{Project, Service, Task};
 use crate::plan::Change;
 use crate::reason::Reason;
 use crate::state::State;
@@ -12,32 +16,55 @@ use crate::state::State;
 /// How long an unreferenced blob is kept, because an apply uploads it before the spec that references it.
 pub const BLOB_KEPT_MS: u64 = 3_600_000;
 
+/// How often tasks, releases and rollouts mount each blob.
+#[derive(Debug, Clone, Default)]
+pub(super) struct BlobReferences(BTreeMap<BlobDigest, isize>);
+
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
-    let referenced = referenced(draft.state);
-    for blob in draft.state.blobs() {
-        let is_old = now.since_ms(blob.put_at) >= BLOB_KEPT_MS;
-        if is_old && !referenced.contains(&blob.digest) {
-            draft.change(Change::ForgetBlob { digest: blob.digest.clone() }, Vec::new(), Reason::Unreferenced);
+    for (digest, _) in expiries(draft.work).filter(|(_, at)| *at <= now) {
+        draft.change(Change::ForgetBlob { digest: digest.clone() }, Vec::new(), Reason::Unreferenced);
+    }
+}
+
+pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
+    expiries(work).map(|(_, at)| at).filter(|at| *at > now).min()
+}
+
+fn expiries(work: &Worklist) -> impl Iterator<Item = (&BlobDigest, Time)> {
+    let unreferenced = work.state.blobs().filter(|blob| !work.blob_references.0.contains_key(&blob.digest));
+    unreferenced.map(|blob| (&blob.digest, blob.put_at.after_ms(BLOB_KEPT_MS)))
+}
+
+impl BlobReferences {
+    pub(super) fn of(state: &State) -> BlobReferences {
+        let mut references = BlobReferences::default();
+        references.advance(&State::empty(), state);
+        references
+    }
+
+    pub(super) fn advance(&mut self, before: &State, after: &State) {
+        self.recount(State::tasks_moved(before, after), |task: &Task| &task.container.files);
+        self.recount(State::projects_moved(before, after), |project: &Project| {
+            project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(|s| &s.container.files)
+        });
+        self.recount(State::services_moved(before, after), |service: &Service| {
+            service.rollout.iter().flat_map(|rollout| &rollout.from).flat_map(|from| &from.spec.container.files)
+        });
+    }
+
+    fn recount<'a, T: 'a, Files: IntoIterator<Item = &'a FileMount>>(
+        &mut self,
+        changed: impl Iterator<Item = [Option<&'a Arc<T>>; 2]>,
+        files: impl Fn(&'a T) -> Files,
+    ) {
+        for (object, step) in changed.flat_map(|[old, new]| [(new, 1), (old, -1)]) {
+            for file in object.into_iter().flat_map(|object| files(object)) {
+                let count = self.0.entry(file.digest.clone()).or_default();
+                *count += step;
+                if *count == 0 {
+                    self.0.remove(&file.digest);
+                }
+            }
         }
     }
-}
-
-/// When the next unreferenced blob expires.
-pub(super) fn next_deadline(state: &State, now: Time) -> Option<Time> {
-    state.blobs().next()?;
-    let referenced = referenced(state);
-    let due = state.blobs().filter(|b| !referenced.contains(&b.digest)).map(|b| b.put_at.after_ms(BLOB_KEPT_MS));
-    due.filter(|at| *at > now).min()
-}
-
-fn referenced(state: &State) -> BTreeSet<BlobDigest> {
-    if state.blobs().next().is_none() {
-        return BTreeSet::new();
-    }
-    let of_tasks = state.tasks().flat_map(|t| t.container.files.iter());
-    let of_releases = state.projects().flat_map(|p| p.releases.iter()).flat_map(|r| r.spec.services.values());
-    let of_releases = of_releases.flat_map(|s| s.container.files.iter());
-    let gone_back_to = state.services().filter_map(|s| s.rollout.as_ref()?.from.as_ref());
-    let gone_back_to = gone_back_to.flat_map(|from| from.spec.container.files.iter());
-    of_tasks.chain(of_releases).chain(gone_back_to).map(|f| f.digest.clone()).collect()
 }

@@ -9,7 +9,7 @@ use crate::reason::Reason;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let state = draft.state;
-    for service in state.services().filter(|s| s.removing) {
+    for service in draft.work.services().filter(|s| s.removing) {
         remove_service(draft, service);
     }
     for project in state.projects().filter(|p| p.deletion.is_some()) {

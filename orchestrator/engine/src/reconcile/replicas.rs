@@ -17,7 +17,7 @@ use crate::reason::Reason;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let state = draft.state;
-    for service in state.services().filter(|s| s.is_active()) {
+    for service in draft.work.services().filter(|s| s.is_active()) {
         if draft.turning.contains(&service.key.project) || draft.evicting.contains(&service.key) {
             continue;
         }

@@ -23,6 +23,7 @@ use super::dependencies::may_start;
 use super::draft::Draft;
 use super::slot_set::SlotSet;
 use super::slots::{SlotTasks, Slots, done_at, is_heard, overdue_at, serves, slots};
+use super::worklist::Worklist;
 use crate::failover;
 use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
 use crate::placement;
@@ -33,7 +34,7 @@ use crate::words::exit_words;
 
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     let state = draft.state;
-    for service in state.services().filter(|s| is_of_interest(s)) {
+    for service in draft.work.services().filter(|s| is_of_interest(s)) {
         // Once this plan rolls a project back, skip its services: their specs are about to change.
         let turns = |draft: &Draft<'_>| draft.turning.contains(&service.key.project);
         if turns(draft) || draft.evicting.contains(&service.key) {
@@ -434,8 +435,8 @@ fn requires(service: &Service, tasks: &[&Task]) -> Vec<Requires> {
 }
 
 /// The next time that a monitor period, delay or deadline of any rollout ends.
-pub(super) fn next_deadline(state: &State, now: Time) -> Option<Time> {
-    let services = state.services().filter(|s| is_of_interest(s));
+pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
+    let (state, services) = (&work.state, work.services().filter(|s| is_of_interest(s)));
     services.flat_map(|s| moments(state, s, now)).filter(|at| *at > now).min()
 }
 

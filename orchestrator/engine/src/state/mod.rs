@@ -348,6 +348,10 @@ impl State {
     pub(super) fn services_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Service>> {
         moved(&before.services, &after.services)
     }
+    /// The projects that differ.
+    pub(super) fn projects_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Project>> {
+        moved(&before.projects, &after.projects)
+    }
     /// The tasks that differ.
     pub(super) fn tasks_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Task>> {
         moved(&before.tasks, &after.tasks)

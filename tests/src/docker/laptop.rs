@@ -3,19 +3,21 @@
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
+use super::cluster::Cluster;
+use super::dev::{Said, project, service};
+use super::until;
 use rustix::process::{Pid, Signal, kill_process_group};
-use tests::docker::cluster::Cluster;
-use tests::docker::dev::{Said, project, service};
-use tests::docker::until;
 
 pub const IDLE: &str = "trap exit TERM; sleep 9000 & wait";
 
+#[derive(Debug)]
 pub struct Laptop {
     pub cluster: Cluster,
     home: tempfile::TempDir,
 }
 
 /// A script in the background, killed when dropped.
+#[derive(Debug)]
 pub struct Job(Child);
 
 /// A service on the host that is no server; `keys` are separated by ` | `.
@@ -25,7 +27,7 @@ pub fn far(name: &str, script: &str, keys: &str) -> String {
 }
 
 impl Laptop {
-    pub fn new() -> Laptop {
+    pub fn beside_two_hosts() -> Laptop {
         let laptop = Laptop { cluster: Cluster::of(2), home: tempfile::tempdir().expect("a temporary directory") };
         laptop.enrol("ada", &["--role", "admin"]);
         laptop
