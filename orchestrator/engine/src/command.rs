@@ -20,7 +20,7 @@ use super::state::versions::{
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stamped {
-    /// Cluster time: never goes back, stands still while nobody leads.
+    /// Cluster time: never goes back, and counts at most 2 s of a time without a leader.
     pub at: Time,
     /// Wall time, for display and expiry.
     pub wall: Wall,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use proto::id::ServerId;
-use proto::revision::Time;
+use proto::revision::{Revision, Time};
 use tokio::sync::watch;
 
 use super::clock::Clock;
@@ -47,7 +47,7 @@ impl Leadership {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftTerm {
     pub term: u64,
-    /// Cluster time when this server became the leader, taken from State's clock.
+    /// Cluster time when this server became the leader.
     pub since: Time,
     began_ms: u64,
 }
@@ -58,7 +58,7 @@ impl RaftTerm {
         RaftTerm { term, since, began_ms: clock.monotonic_ms() }
     }
 
-    /// Cluster time now: State's clock when this leadership began, plus our monotonic time since.
+    /// Cluster time now: `since`, plus our monotonic time from then on.
     pub fn now(&self, clock: &dyn Clock) -> Time {
         self.since.after_ms(clock.monotonic_ms().saturating_sub(self.began_ms))
     }
@@ -66,6 +66,9 @@ impl RaftTerm {
 
 /// A leader without a quorum's response for this long stops acting as one: another may have been elected.
 const CUT_OFF_MS: u64 = 1_000;
+/// So much of the time without a leader counts as cluster time: an ordinary election then delays no deadline, and a
+/// long outage expires none.
+const ELECTION_COUNTS_MS: u64 = 2_000;
 /// Delay before retrying the barrier write, which fails only while leadership is being lost.
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -89,6 +92,24 @@ fn look(metrics: &openraft::RaftMetrics<u64, openraft::BasicNode>) -> RaftView {
     RaftView::Follower { leader }
 }
 
+/// A follower's newest revision, and the monotonic time at which it first saw it.
+#[derive(Debug, Default)]
+struct LastEntry(Option<(Revision, u64)>);
+
+impl LastEntry {
+    fn observe(&mut self, state: &State, now_ms: u64) {
+        self.0.take_if(|(revision, _)| *revision != state.revision());
+        self.0.get_or_insert((state.revision(), now_ms));
+    }
+
+    /// Where a new leader's clock begins. The entry was stamped before it was seen here, so cluster time never runs
+    /// faster than real time: fences rely on that.
+    fn cluster_time(&self, state: &State, now_ms: u64) -> Time {
+        let seen = self.0.filter(|(revision, _)| *revision == state.revision());
+        state.clock().after_ms(seen.map_or(0, |(_, at)| now_ms.saturating_sub(at).min(ELECTION_COUNTS_MS)))
+    }
+}
+
 /// Publishes leadership changes from openraft's metrics until openraft stops.
 pub(super) async fn follow(
     raft: Raft,
@@ -96,7 +117,7 @@ pub(super) async fn follow(
     clock: Arc<dyn Clock>,
     leadership: watch::Sender<Leadership>,
 ) {
-    let mut metrics = raft.metrics();
+    let (mut metrics, mut last_entry) = (raft.metrics(), LastEntry::default());
     loop {
         let seen = look(&metrics.borrow_and_update());
         match &seen {
@@ -104,7 +125,7 @@ pub(super) async fn follow(
             RaftView::Leader { term } => {
                 announce(&leadership, Leadership::Following { leader: None });
                 if passes_barrier(&raft, &seen).await {
-                    let since = state.borrow().clock();
+                    let since = last_entry.cluster_time(&state.borrow(), clock.monotonic_ms());
                     let term = RaftTerm::begin(*term, since, &*clock);
                     announce(&leadership, Leadership::Leading(term));
                 } else {
@@ -113,7 +134,12 @@ pub(super) async fn follow(
                 // The metrics may have changed during the barrier write, so read them again.
                 metrics.mark_changed();
             }
-            RaftView::Follower { leader } => announce(&leadership, Leadership::Following { leader: leader.clone() }),
+            RaftView::Follower { leader } => {
+                if leader.is_some() {
+                    last_entry.observe(&state.borrow(), clock.monotonic_ms());
+                }
+                announce(&leadership, Leadership::Following { leader: leader.clone() });
+            }
         }
         let has_stopped = metrics.borrow().running_state.is_err();
         if has_stopped || metrics.changed().await.is_err() {
@@ -142,4 +168,19 @@ fn announce(leadership: &watch::Sender<Leadership>, new: Leadership) {
         }
         is_news
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_time_since_the_newest_entry_counts_and_not_all_of_an_outage() {
+        let (state, mut last) = (State::empty(), LastEntry(Some((Revision(7), 0))));
+        assert_eq!(last.cluster_time(&state, 900), Time(0), "it has not seen this revision as a follower");
+        last.observe(&state, 1_000);
+        last.observe(&state, 1_500);
+        assert_eq!(last.cluster_time(&state, 1_900), Time(900));
+        assert_eq!(last.cluster_time(&state, 60_000), Time(ELECTION_COUNTS_MS));
+    }
 }
