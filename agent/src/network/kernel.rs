@@ -118,12 +118,11 @@ impl Kernel {
         if *HAS_TIMEOUTS {
             expire_closed_connections(&mut wanted[0]);
         }
-        let script: String = match &old {
-            Some(old) => wanted.iter().zip(old).map(|(new, old)| new.changes_since(old)).collect(),
-            None => wanted.iter().filter(|table| !table.is_loaded()).map(Table::load).collect(),
+        let has_committed = match &old {
+            Some(old) => nftables::update(&wanted, old)?,
+            None => nftables::load(&wanted)?,
         };
-        if !script.is_empty() {
-            nftables::run(&script)?;
+        if has_committed {
             self.verified = generation.wrapping_add(1);
         }
         if let Some(ranges) = plan.table.ranges

@@ -17,6 +17,7 @@ pub mod plan;
 mod routes;
 pub mod ruleset;
 pub mod service_elements;
+mod set_elements;
 pub mod sockets;
 mod tunnel_problem;
 mod vxlan;

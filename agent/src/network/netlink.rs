@@ -16,12 +16,24 @@ pub(super) fn request<M>(protocol: Option<Protocol>, message: M, flags: u16) -> 
 where
     M: NetlinkSerializable + NetlinkDeserializable,
 {
+    exchange(protocol, vec![(message, NLM_F_ACK | flags)])
+}
+
+/// Sends messages with their flags as one datagram, and collects the replies up to the first acknowledgement or error.
+pub(super) fn exchange<M>(protocol: Option<Protocol>, messages: Vec<(M, u16)>) -> io::Result<Vec<M>>
+where
+    M: NetlinkSerializable + NetlinkDeserializable,
+{
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
-    let mut packet = NetlinkMessage::new(NetlinkHeader::default(), NetlinkPayload::InnerMessage(message));
-    packet.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-    packet.finalize();
-    let mut bytes = vec![0; packet.buffer_len()];
-    packet.serialize(&mut bytes);
+    let mut bytes = Vec::new();
+    for (message, flags) in messages {
+        let mut packet = NetlinkMessage::new(NetlinkHeader::default(), NetlinkPayload::InnerMessage(message));
+        packet.header.flags = NLM_F_REQUEST | flags;
+        packet.finalize();
+        let at = bytes.len();
+        bytes.resize(at + packet.buffer_len(), 0);
+        packet.serialize(&mut bytes[at..]);
+    }
     rustix::net::send(&socket, &bytes, SendFlags::empty())?;
 
     let (mut buffer, mut replies) = (vec![0; DATAGRAM_MAX_BYTES], Vec::new());

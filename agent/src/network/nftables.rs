@@ -14,6 +14,7 @@ use rustix::fs::MemfdFlags;
 use serde_json::Value;
 
 use super::netlink;
+use super::set_elements::{self, CHANGES_MAX, ElementChange};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Table {
@@ -118,6 +119,25 @@ impl Table {
         script
     }
 
+    fn differs_only_in_elements(&self, old: &Table) -> bool {
+        self.chains == old.chains && self.timeouts == old.timeouts && self.sets.keys().eq(old.sets.keys())
+    }
+
+    /// For tables with the same sets.
+    pub(super) fn element_changes<'a>(&'a self, old: &'a Table) -> impl Iterator<Item = ElementChange<'a>> {
+        self.sets.iter().zip(old.sets.values()).flat_map(move |((name, set), old)| {
+            let [deleted, added] = set.changes_since(old);
+            let all = deleted.into_iter().map(|key| (key, false)).chain(added.into_iter().map(|pair| (pair, true)));
+            all.map(move |(element, is_added)| ElementChange {
+                table: &self.name,
+                set: name,
+                kind: set.kind,
+                element,
+                is_added,
+            })
+        })
+    }
+
     /// Whether the kernel holds exactly these rules and elements.
     pub fn is_loaded(&self) -> bool {
         let listing = nft(&["--json", "list", "table", &self.name], "");
@@ -181,6 +201,26 @@ fn text(value: &Value) -> String {
 /// The script that deletes a table, whether or not it exists.
 pub(super) fn removal(table: &str) -> String {
     format!("add table {table}\ndelete table {table}\n")
+}
+
+/// Brings the kernel from the `old` tables to the `new` ones in one transaction. Returns whether they differ.
+pub fn update(new: &[Table], old: &[Table]) -> io::Result<bool> {
+    let pairs = || new.iter().zip(old);
+    if pairs().all(|(new, old)| new.differs_only_in_elements(old)) {
+        let changes: Vec<_> = pairs().flat_map(|(new, old)| new.element_changes(old)).collect();
+        match changes.len() {
+            0 => return Ok(false),
+            1..=CHANGES_MAX => return set_elements::commit(&changes).map(|()| true),
+            _ => {}
+        }
+    }
+    run(&pairs().map(|(new, old)| new.changes_since(old)).collect::<String>()).map(|()| true)
+}
+
+/// Loads the tables that the kernel does not hold as they are. Returns whether there were any.
+pub fn load(tables: &[Table]) -> io::Result<bool> {
+    let script: String = tables.iter().filter(|table| !table.is_loaded()).map(Table::load).collect();
+    if script.is_empty() { Ok(false) } else { run(&script).map(|()| true) }
 }
 
 pub fn run(script: &str) -> io::Result<()> {

@@ -91,7 +91,7 @@ fn service_addresses(
     table.map("nearby", "ipv4_addr : verdict", nearby);
     table.chain("translate", None, "dnat ip to ip daddr . meta mark map @backends");
     // The usual sizes are always there: the kernel validates the whole table when a rule is added.
-    for size in elements.sizes.keys().chain(spread.values()).copied().chain(1..=8) {
+    for size in elements.sizes.keys().chain(spread.values()).copied().chain(1..=32) {
         let rule = format!("meta mark set numgen random mod {size} offset {ENDPOINT_MARK} goto translate");
         table.chain(&format!("one_of_{size}"), None, &rule);
     }

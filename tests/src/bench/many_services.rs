@@ -33,12 +33,13 @@ fn round(services: u32) -> [f64; 4] {
         let begun = Instant::now();
         (act(), begun.elapsed().as_secs_f64() * 1e3)
     }
-    let commit = |script: String| timed(|| nftables::run(&script).expect("the kernel takes it")).1;
     let (mut node, [before, after]) = (NodeRules::default(), tables_of(services));
     let (load, all_ms) = timed(|| node.follow(before.changes_since(&EndpointTable::default())));
-    let load_ms = commit(load);
-    let (change, change_ms) = timed(|| node.follow(after.changes_since(&before)));
-    [all_ms, load_ms, change_ms, commit(change)]
+    let load_ms = timed(|| nftables::run(&load).expect("the kernel takes it")).1;
+    let old = node.rules.clone().expect("loaded");
+    let (_, change_ms) = timed(|| node.follow(after.changes_since(&before)));
+    let new = node.rules.expect("loaded");
+    [all_ms, load_ms, change_ms, timed(|| nftables::update(&new, &old).expect("the kernel takes it")).1]
 }
 
 /// What a data plane keeps from one plan to the next.
