@@ -1,10 +1,11 @@
 //! What a change, a lost node and an idle minute cost three real servers with 100 and with 1 000 agents.
 //!
-//! The agents are the product's, over TLS, on engines in memory. They all run in this process and share the processors
-//! with the servers, so the servers' processor time and bytes say more than the time that passes.
+//! One in 25 is the product's agent on an engine in memory, the others are a `bare_session`: on two processors some 350
+//! whole agents starve each other. All share the machine, so the servers' processor time and bytes say most.
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use agent::identity::Join;
@@ -12,6 +13,7 @@ use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
 use agent::session::Door;
 use anyhow::{Context, ensure};
+use proto::id::NodeId;
 use proto::spec::Reservations;
 use proto::v1;
 use tokio::runtime::{Builder, Runtime};
@@ -24,7 +26,7 @@ use crate::lab::Lab;
 use crate::site::{Guest, client_id, snapshot};
 
 /// Agents that join at once. With them comes a project of two tasks for each.
-const WAVE: u32 = 50;
+const WAVE: u32 = 25;
 const REPLICAS: u32 = 10;
 /// Each event is charged all that the servers do in this time, their idle work included.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -40,8 +42,9 @@ pub fn run(report: &Report) -> anyhow::Result<()> {
     // The agents' resolvers bind to their gateways, which have no bridge here.
     switch.sh("ip addr add 10.88.99.1/24 dev hub; ip link set lo up; ip route add local 172.24.0.0/14 dev lo");
     let start = || switch.enter(|| Builder::new_multi_thread().worker_threads(1).enable_all().build());
-    let threads = [start()?, start()?, start()?, start()?];
-    let mut fleet = Fleet { lab: &lab, dir: dir.path(), threads: &threads, agents: Vec::new(), tasks: 0 };
+    let threads = [start()?, start()?, start()?];
+    let mut fleet =
+        Fleet { lab: &lab, dir: dir.path(), threads: &threads, agents: Vec::new(), sessions: Vec::new(), tasks: 0 };
     let (small, large) = (runtime.block_on(fleet.measure(100))?, runtime.block_on(fleet.measure(1_000))?);
     for (small, (what, unit, large)) in small.into_iter().zip(large) {
         report.against(&what, &large, "100 agents", &small.2, unit);
@@ -52,15 +55,21 @@ pub fn run(report: &Report) -> anyhow::Result<()> {
 struct Fleet<'a> {
     lab: &'a Lab,
     dir: &'a Path,
-    /// The first agent has the first to itself, so that it can fall silent.
-    threads: &'a [Runtime; 4],
+    /// For the first agent alone, so that it can fall silent; for the other agents; for the bare sessions.
+    threads: &'a [Runtime; 3],
     agents: Vec<Guest>,
+    /// The containers of each bare session.
+    sessions: Vec<Arc<AtomicUsize>>,
     tasks: usize,
 }
 
 impl Fleet<'_> {
+    fn nodes(&self) -> usize {
+        self.agents.len() + self.sessions.len()
+    }
+
     async fn measure(&mut self, agents: usize) -> anyhow::Result<Vec<Figure>> {
-        while self.agents.len() < agents {
+        while self.nodes() < agents {
             self.add_wave().await?;
         }
         self.until_at_rest().await?;
@@ -87,22 +96,35 @@ impl Fleet<'_> {
     }
 
     async fn add_wave(&mut self) -> anyhow::Result<()> {
+        // Servers limit the joins and connections of one address.
+        let source = format!("10.88.99.{}", 100 + self.nodes() / WAVE as usize);
+        self.lab
+            .switch()
+            .sh(&format!("ip addr add {source}/32 dev hub; ip route replace 10.88.99.0/24 dev hub src {source}"));
         let asked =
             v1::CreateTokenRequest { kind: "agent".into(), uses: WAVE, valid_ms: 600_000, ..Default::default() };
-        let token_file = self.dir.join(format!("token-{}", self.agents.len()));
-        std::fs::write(&token_file, self.lab.control(0).create_token(asked).await?.into_inner().token)?;
-        for number in (self.agents.len()..).take(WAVE as usize) {
-            let servers = vec![format!("{}:7421", Lab::address(number % 3))];
-            let (door, engine) =
-                (Door::Join(Join { servers, token_file: Some(token_file.clone()) }), FakeRuntime::new());
-            engine.add_image(IMAGE, ImageInfo::default());
-            let _thread = self.threads[if number == 0 { 0 } else { 1 + number % 3 }].enter();
-            self.agents.push(Guest::start(engine, self.dir, &format!("agent-{number}"), door));
+        let token_file = self.dir.join(format!("token-{}", self.nodes()));
+        let token = self.lab.control(0).create_token(asked).await?.into_inner().token;
+        std::fs::write(&token_file, &token)?;
+        let server = |number: usize| format!("{}:7421", Lab::address(number % 3));
+        let (door, engine) = (
+            Door::Join(Join { servers: vec![server(self.nodes())], token_file: Some(token_file) }),
+            FakeRuntime::new(),
+        );
+        engine.add_image(IMAGE, ImageInfo::default());
+        let thread = self.threads[self.agents.len().min(1)].enter();
+        self.agents.push(Guest::start(engine, self.dir, &format!("agent-{}", self.nodes()), door));
+        drop(thread);
+        for number in (self.nodes()..).take(WAVE as usize - 1) {
+            let containers = Arc::default();
+            let session =
+                super::bare_session::run(NodeId(number as u64), server(number), token.clone(), Arc::clone(&containers));
+            self.threads[2].spawn(async { Box::pin(session).await.inspect_err(|error| eprintln!("!! {error:#}")) });
+            self.sessions.push(containers);
         }
         self.until_at_rest().await?;
-        println!("   {} agents", self.agents.len());
         self.tasks += 2 * WAVE as usize;
-        self.apply(self.agents.len() as u32, 2 * WAVE / REPLICAS, REPLICAS).await
+        self.apply(self.nodes() as u32, 2 * WAVE / REPLICAS, REPLICAS).await
     }
 
     async fn apply(&self, number: u32, services: u32, replicas: u32) -> anyhow::Result<()> {
@@ -123,7 +145,7 @@ impl Fleet<'_> {
             let seen = snapshot(self.lab.control(0), v1::GetSnapshotRequest::default()).await.unwrap_or_default();
             let nodes = seen.nodes.iter().filter(|node| node.state == "ready").count();
             let ready: usize = seen.services.iter().map(|service| service.ready as usize).sum();
-            if (nodes, ready, seen.tasks.len()) == (self.agents.len(), self.tasks, self.tasks) {
+            if (nodes, ready, seen.tasks.len()) == (self.nodes(), self.tasks, self.tasks) {
                 return Ok(());
             }
             ensure!(begun.elapsed() < PATIENCE, "{nodes} nodes and {ready} of {} tasks are ready", seen.tasks.len());
@@ -133,7 +155,10 @@ impl Fleet<'_> {
     /// Asks the engines, so that waiting costs the servers nothing.
     async fn until_containers(&self, count: usize) -> anyhow::Result<()> {
         let begun = Instant::now();
-        while self.agents.iter().map(|agent| agent.engine.containers().len()).sum::<usize>() < count {
+        let of_sessions = || self.sessions.iter().map(|containers| containers.load(Ordering::Relaxed));
+        while self.agents.iter().map(|agent| agent.engine.containers().len()).chain(of_sessions()).sum::<usize>()
+            < count
+        {
             ensure!(begun.elapsed() < PATIENCE, "there are fewer than {count} containers");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -18,6 +18,9 @@ use crate::reason::Reason;
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let state = draft.state;
     for service in draft.work.services().filter(|s| s.is_active()) {
+        if draft.is_full() {
+            return;
+        }
         if draft.turning.contains(&service.key.project) || draft.evicting.contains(&service.key) {
             continue;
         }

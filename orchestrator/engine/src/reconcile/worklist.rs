@@ -5,6 +5,7 @@
 //! A new pass that would has to extend `is_settled`. The scenarios and the simulator compare both ways.
 
 use proto::id::{ServiceKey, Slot};
+use proto::limits::ESCALATE_AFTER_FAILURES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -60,11 +61,12 @@ impl Worklist {
     }
 }
 
-/// Whether each slot has one task that serves and stays. A global service depends on every node, and a fenced task on
+/// Whether each slot has one task, which stays where it is. A global service depends on every node, and a fenced task on
 /// the time, so neither settles.
 fn is_settled(state: &State, service: &Service) -> bool {
     let stays = |task: &Task| {
-        task.is_satisfied()
+        task.is_wanted()
+            && task.status.failures_in_a_row < ESCALATE_AFTER_FAILURES
             && task.spec_hash == service.spec_hash
             && task.move_to.is_none()
             && task.lease_ms.is_none()
@@ -79,5 +81,5 @@ fn is_settled(state: &State, service: &Service) -> bool {
 }
 
 fn keeps_tasks(node: Option<&Arc<Node>>) -> bool {
-    node.is_some_and(|node| node.is_up() && !node.draining)
+    node.is_some_and(|node| node.is_up() && !node.draining && node.conditions.disk_problem.is_empty())
 }
