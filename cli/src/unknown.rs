@@ -1,4 +1,4 @@
-//! Handles an unknown subcommand: suggests the equivalent of another tool's command, or else a similar ctl command.
+//! Answers a command line that does not parse with the equivalent of another tool's command, or else a similar one.
 //!
 //! Pure. Hidden commands such as `up` and `rm` are handled in `lib.rs`.
 
@@ -12,7 +12,7 @@ use crate::exit::Failure;
 
 const EDIT_AND_APPLY: &[&str] = &["$EDITOR compose.yaml && ctl apply"];
 
-/// Subcommands of `docker`, `docker compose`, `kubectl` and `nomad`, each with what to run instead.
+/// Commands of `docker`, `docker compose`, `kubectl` and `nomad`, each with what to run instead.
 const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("create", &["ctl apply"]),
     ("images", &["ctl ps -o wide"]),
@@ -58,23 +58,55 @@ const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("server members", &["ctl get servers"]),
     ("server list", &["ctl get servers"]),
     ("volume status", &["ctl volume list"]),
-    ("rollout restart", &["ctl restart SERVICE"]),
+    ("job plan", &["ctl plan"]),
+    ("job stop", &["ctl stop PROJECT", "ctl delete project PROJECT"]),
+    ("job restart", &["ctl restart PROJECT"]),
+    ("job scale", &["ctl scale SERVICE=3"]),
+    ("job history", &["ctl rollout history SERVICE"]),
+    ("job revert", &["ctl rollout undo SERVICE"]),
+    ("node drain -enable", &["ctl node drain NODE"]),
+    ("node drain -disable", &["ctl node activate NODE"]),
+    ("operator raft", &["ctl get servers"]),
+    ("config get-contexts", &["ctl context list"]),
+    ("config current-context", &["ctl context list"]),
+    ("config use-context", &["ctl context use NAME"]),
+    ("delete pod", &["ctl restart SERVICE"]),
+    ("get endpoints", &["ctl ps -o wide"]),
+    ("get -n", &["ctl get tasks -p PROJECT"]),
+    ("get -A", &["ctl get tasks", "ctl get services"]),
+    ("scale --replicas", &["ctl scale SERVICE=3"]),
+    ("exec --index", &["ctl exec SERVICE.2"]),
+    ("exec -d", &["ctl run -d SERVICE COMMAND"]),
+    ("logs --tail all", &["ctl logs SERVICE"]),
+    ("events --json", &["ctl events -o json"]),
+    ("ps --services", &["ctl get services -q"]),
     ("wait", &["ctl rollout status SERVICE"]),
 ];
 
-/// A hint if the unknown subcommand is another tool's; otherwise clap's error, without suggestions of hidden commands.
+/// A hint if the words are another tool's; otherwise clap's error, without suggestions that mislead.
 pub fn judge(words: &[OsString], mut error: clap::Error) -> Result<Failure, clap::Error> {
-    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand).cloned() else {
-        return Err(error);
-    };
-    if error.kind() != ErrorKind::InvalidSubcommand {
+    if !matches!(
+        error.kind(),
+        ErrorKind::InvalidSubcommand
+            | ErrorKind::UnknownArgument
+            | ErrorKind::InvalidValue
+            | ErrorKind::ValueValidation
+    ) {
         return Err(error);
     }
-    let command = Args::command();
-    let parent = words.iter().take_while(|w| **w != *word).find_map(|w| command.find_subcommand(w));
-    let typed = parent.map_or(word.clone(), |parent| format!("{} {word}", parent.get_name()));
-    if let Some((word, ours)) = OF_OTHER_TOOLS.iter().find(|(theirs, _)| *theirs == typed) {
-        return Ok(crate::elsewhere(word, ours));
+    let (command, invalid) = (Args::command(), error.get(ContextKind::InvalidSubcommand).map(ToString::to_string));
+    let is_verb = |word: &str| command.find_subcommand(word).is_some() || invalid.as_deref() == Some(word);
+    let words = words.iter().skip(1).filter_map(|word| word.to_str()).skip_while(|word| !is_verb(word));
+    let typed: Vec<&str> = words.take_while(|word| *word != "--").flat_map(|word| word.split('=')).collect();
+    let fits = |theirs: &str| {
+        theirs.split(' ').next() == typed.first().copied() && theirs.split(' ').all(|word| typed.contains(&word))
+    };
+    if let Some((theirs, ours)) = OF_OTHER_TOOLS.iter().filter(|row| fits(row.0)).max_by_key(|row| row.0.len()) {
+        return Ok(crate::elsewhere(theirs, ours));
+    }
+    if error.kind() == ErrorKind::UnknownArgument && !matches!(typed.first(), Some(&("exec" | "run"))) {
+        // The tip to write `--` before it; no name begins with a dash.
+        error.remove(ContextKind::Suggested);
     }
     if let Some(ContextValue::Strings(near)) = error.remove(ContextKind::SuggestedSubcommand) {
         let is_hidden = |word: &String| command.find_subcommand(word).is_some_and(clap::Command::is_hide_set);

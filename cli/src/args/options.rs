@@ -48,7 +48,7 @@ impl ManifestArgs {
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct InProject {
     /// Only this project
-    #[arg(long, short, value_name = "NAME", add = NameKind::Projects)]
+    #[arg(long, short, aliases = ["namespace", "project-name"], value_name = "NAME", add = NameKind::Projects)]
     pub project: Option<String>,
 }
 
@@ -72,7 +72,7 @@ pub enum Format {
 #[derive(Debug, Clone, Copy, Default, ClapArgs)]
 pub struct Output {
     /// Form of the output: table, wide, json, yaml or name
-    #[arg(long = "output", short = 'o', value_name = "FORM", value_enum, default_value_t)]
+    #[arg(long = "output", alias = "format", short = 'o', value_name = "FORM", value_enum, default_value_t)]
     #[arg(hide_default_value = true, hide_possible_values = true)]
     pub format: Format,
 }

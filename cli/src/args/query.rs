@@ -13,13 +13,13 @@ use crate::time::{parse_duration, parse_moment};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Kind {
     /// Projects.
-    #[value(alias = "project", alias = "proj")]
+    #[value(aliases = ["project", "proj", "namespaces", "ns", "jobs"])]
     Projects,
     /// Services.
-    #[value(alias = "service", alias = "svc")]
+    #[value(aliases = ["service", "svc", "deployments", "deployment", "deploy"])]
     Services,
     /// Tasks.
-    #[value(alias = "task", alias = "ps")]
+    #[value(aliases = ["task", "ps", "pods", "pod", "po", "containers"])]
     Tasks,
     /// Nodes.
     #[value(alias = "node", alias = "no")]
@@ -28,7 +28,7 @@ pub enum Kind {
     #[value(alias = "server")]
     Servers,
     /// Volumes.
-    #[value(alias = "volume", alias = "vol")]
+    #[value(aliases = ["volume", "vol", "pvc", "pv"])]
     Volumes,
     /// Events.
     #[value(alias = "event", alias = "ev")]
@@ -95,7 +95,7 @@ pub struct PsArgs {
     #[command(flatten)]
     pub scope: InProject,
     /// Tasks of all projects, also in the directory of a Compose file
-    #[arg(long, short, conflicts_with = "project")]
+    #[arg(long, short, short_alias = 'A', conflicts_with = "project")]
     pub all: bool,
     #[command(flatten)]
     pub output: Output,
@@ -173,7 +173,7 @@ pub struct EventsArgs {
     #[command(flatten)]
     pub scope: InProject,
     /// Go on as they happen: each once, in order
-    #[arg(long, short)]
+    #[arg(long, short, alias = "follow", short_alias = 'f')]
     pub watch: bool,
     /// Only what happened in this last span of time, such as 5m
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]

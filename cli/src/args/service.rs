@@ -60,7 +60,7 @@ pub struct RolloutUndoArgs {
     #[arg(add = NameKind::Services)]
     pub service: String,
     /// The release whose spec it gets [default: the last one in which it was another]
-    #[arg(long, value_name = "N")]
+    #[arg(long, alias = "to-revision", value_name = "N")]
     pub to_release: Option<u64>,
     #[command(flatten)]
     pub scope: InProject,
@@ -97,7 +97,7 @@ pub enum Deletable {
     #[value(alias = "projects", alias = "proj")]
     Project,
     /// A service.
-    #[value(alias = "services", alias = "svc")]
+    #[value(aliases = ["services", "svc", "deployment", "deploy"])]
     Service,
 }
 
