@@ -3,7 +3,7 @@
 //! Bytes pass unchanged, so this goes around `output::Terminal`, which strips colours.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 
 use proto::streams::{CHUNK_BYTES, Input, Output};
@@ -19,6 +19,8 @@ use crate::exit::{Exit, Failure};
 
 const CTRL_P: u8 = 0x10;
 const CTRL_Q: u8 = 0x11;
+/// Undoes what a full-screen program has set: alternate screen, key and mouse modes, hidden cursor, colours.
+const RESET_SCREEN: &[u8] = b"\x1b[?1047l\x1b[?1;1000;1002;1004;1006;2004l\x1b>\x1b[?25h\x1b[m\x1b[r\x1b[999B\r\n";
 
 /// Whose process it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,12 +62,17 @@ pub async fn join(stream: TaskStream, owner: ProcessOwner) -> Result<ConsoleEnd,
             && input.try_send(Input::Signal(first.as_raw_value())).is_ok();
         if is_passed { signals.next().await } else { first }
     };
-    tokio::select! {
+    let end = tokio::select! {
         end = write_output(output) => end,
         kind = signalled => Ok(ConsoleEnd::Left(killed_by(kind))),
         Err(error) = follow_size(&input), if ready.terminal && io::stdout().is_terminal() => Err(error.into()),
         () = detached.cancelled() => Ok(ConsoleEnd::Left(Exit::Done)),
+    };
+    if ready.terminal && io::stdout().is_terminal() && !matches!(end, Ok(ConsoleEnd::Exited(_))) {
+        // The terminal itself may be what went away.
+        let _ = io::stdout().write_all(RESET_SCREEN);
     }
+    end
 }
 
 pub fn killed_by(kind: SignalKind) -> Exit {

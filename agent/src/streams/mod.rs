@@ -27,6 +27,9 @@ use crate::runtime::{ContainerRuntime, RuntimeError};
 use crate::session::Link;
 use crate::worker::View;
 
+/// The exit code that ctl has for this.
+const OUTCOME_UNKNOWN: i32 = 4;
+
 #[derive(Debug, Clone, Copy)]
 pub enum StreamRequest {
     Open(u64),
@@ -106,6 +109,7 @@ impl Streams {
             Ok(exit_code) => (exit_code, String::new()),
             Err(StreamError::Closed) => return Err(StreamError::Closed),
             Err(StreamError::NotStarted(problem, exit_code)) => (exit_code, problem),
+            Err(StreamError::Runtime(error @ RuntimeError::Deadline { .. })) => (OUTCOME_UNKNOWN, error.to_string()),
             Err(error) => (1, error.to_string()),
         };
         // The connection must last until the server has read everything; then the server closes the stream.

@@ -75,8 +75,12 @@ async fn unpack(dir: &Path, inputs: &mut Inputs) -> Result<SpareDir, StreamError
     std::fs::create_dir(&spare.0)?;
     let mut tar = tar(&spare.0, &["--extract", "--same-owner", "--same-permissions"])?;
     let stdin = tar.stdin.take().ok_or(StreamError::Closed)?;
-    if tokio::try_join!(feed(inputs, stdin), finish(tar))?.0 < END_BYTES {
-        return Err(problem("the archive is incomplete, or is not an uncompressed tar archive"));
+    let unchanged = |why: &str| problem(format!("{why}; the volume is unchanged"));
+    match tokio::try_join!(feed(inputs, stdin), finish(tar)) {
+        Ok((END_BYTES.., ())) => {}
+        Ok(_) => return Err(unchanged("the archive is incomplete, or is not an uncompressed tar archive")),
+        Err(StreamError::Problem(why)) => return Err(unchanged(&why)),
+        Err(error) => return Err(error),
     }
     sync(spare.0.clone()).await?;
     Ok(spare)

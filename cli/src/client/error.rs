@@ -48,7 +48,7 @@ impl From<CallError> for Failure {
             CallError::Deadline { .. } => Failure::new(Exit::TimedOut, message)
                 .hint("the server is slow, or too few servers answer: `ctl get servers` tells which"),
             CallError::NoQuorum { .. } => Failure::new(Exit::TimedOut, message)
-                .hint("start them; containers keep running meanwhile, and `ctl ps --stale` shows old data"),
+                .hint("start them, or check the network to them; containers keep running meanwhile, and `ctl ps --stale` shows old data"),
             CallError::Refused { refusal, .. } => refused(message, &refusal),
             CallError::NotFound { .. } | CallError::Failed { .. } => Failure::refused(message),
         }

@@ -73,7 +73,10 @@ impl Client {
 impl TaskOutput {
     /// The next message, up to `End`. A stream that is cut fails with `Exit::TimedOut`. Cancel-safe.
     pub async fn next(&mut self) -> Result<Output, Failure> {
-        let cut = |cause: &str| Failure::new(Exit::TimedOut, format!("the stream was cut: {cause}"));
+        // The server's advice is for calls that are safe to repeat.
+        let cut = |cause: &str| {
+            Failure::new(Exit::TimedOut, format!("the stream was cut: {}", cause.trim_end_matches("; ask again")))
+        };
         let message = self.0.message().await.map_err(|status| cut(&proto::peer::explain_status(&status)))?;
         match message.and_then(|message| message.output).ok_or_else(|| cut("the server closed it"))? {
             Output::End(end) if !end.problem.is_empty() => {

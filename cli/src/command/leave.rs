@@ -36,9 +36,12 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
         return Ok(Exit::Refused);
     }
     if let Some(server) = server.as_ref().filter(|_| !args.force) {
-        resign(&layout, node.as_deref(), server)
+        let others = resign(&layout, node.as_deref(), server)
             .await
             .map_err(|f| f.hint("--force leaves without telling the cluster"))?;
+        session.terminal.notes((others == 2).then(|| {
+            "of the two servers that are left only one votes; join a third, so that one may be lost".to_owned()
+        }));
     }
     if matches!(mode, Mode::Units) {
         processes::disable()?;
@@ -73,8 +76,8 @@ fn has_tasks(layout: &Layout) -> bool {
     set.is_none_or(|set| set.tasks.values().any(|task| task.desired != Desired::Stop))
 }
 
-/// Has this host's own server take the host out of the cluster.
-async fn resign(layout: &Layout, node: Option<&str>, server: &str) -> Result<(), Failure> {
+/// Has this host's own server take the host out of the cluster. Returns how many servers are left.
+async fn resign(layout: &Layout, node: Option<&str>, server: &str) -> Result<usize, Failure> {
     let client = Client::connect(&layout.api_socket()).await?;
     let snapshot = client.snapshot("", 0).await?;
     if snapshot.servers.iter().all(|other| other.id == server || other.role == ServerRole::Learner.as_str()) {
@@ -85,5 +88,5 @@ async fn resign(layout: &Layout, node: Option<&str>, server: &str) -> Result<(),
         client.remove_node(node).await?;
     }
     client.remove_server(server).await?;
-    Ok(())
+    Ok(snapshot.servers.len() - 1)
 }

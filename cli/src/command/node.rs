@@ -20,6 +20,14 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     let snapshot = client.snapshot("", 0).await?;
     let info = thing::node(name, &snapshot)?.info.clone().unwrap_or_default();
     client.revoke_identity("agent", &info.id).await?;
+    if snapshot.servers.iter().any(|server| server.hostname == info.hostname) {
+        let (ctl, host) = (session.ctl(), &info.hostname);
+        session.terminal.say(&format!(
+            "the certificate of {host} is revoked, but its agent still works through the server on that host"
+        ));
+        session.terminal.say(&format!("to shut the host out, also run `{ctl} server remove {host}`"));
+        return Ok(Exit::Done);
+    }
     session.terminal.say(&format!("node {} ({}) is revoked; its containers keep running", info.hostname, info.id));
     session.terminal.say("a fresh `ctl token create agent` lets it join again under the same id");
     Ok(Exit::Done)

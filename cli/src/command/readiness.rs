@@ -252,9 +252,9 @@ impl Judge {
         snapshot.tasks.iter().filter(move |t| t.service.as_ref() == Some(&key))
     }
 
-    /// The service's tasks that are up to date and not being stopped.
+    /// The service's tasks that are up to date and not being stopped. A lost one stays on record beside its replacement.
     fn current<'a>(&self, snapshot: &'a v1::Snapshot, name: &str) -> impl Iterator<Item = &'a v1::Task> {
-        self.tasks(snapshot, name).filter(|t| !t.outdated && t.is_wanted())
+        self.tasks(snapshot, name).filter(|t| !t.outdated && t.is_wanted() && t.state() != Some(TaskState::Lost))
     }
 
     fn note_ready(&mut self, snapshot: &v1::Snapshot, now_ms: u64) {

@@ -55,6 +55,14 @@ fn all_running_is_done() {
 }
 
 #[test]
+fn a_lost_task_is_waited_for_only_until_it_is_replaced() {
+    let (mut judge, lost) = (Judge::new(goal(&[("web", 1)])), task(1, "shop/web.1", "lost"));
+    assert_eq!(judge.judge(&shop(vec![service("shop/web", "degraded", 1, 0)], vec![lost.clone()]), 0), Verdict::Wait);
+    let replaced = shop(vec![service("shop/web", "running", 1, 1)], vec![lost, task(2, "shop/web.1", "ready")]);
+    assert_eq!(judge.judge(&replaced, 0), Verdict::Done);
+}
+
+#[test]
 fn an_earlier_snapshot_says_nothing() {
     let mut snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![task(1, "shop/web.1", "ready")]);
     snapshot.revision = 1;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use proto::states::{NodeState, VolumeState};
+use proto::states::{NodeState, ServiceState, VolumeState};
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1::{self, VolumeAction};
 use tokio::fs::File;
@@ -16,7 +16,9 @@ use tokio::time::sleep;
 use tokio_util::io::ReaderStream;
 
 use super::delete::confirm;
+use super::readiness::WaitGoal;
 use super::volume::{ChosenVolume, choose};
+use super::wait::{self, WaitOutcome};
 use crate::args::{VolumeChoice, VolumeFileArgs, VolumeMoveArgs};
 use crate::client::streams::TaskStream;
 use crate::console::{self, EndSignals};
@@ -29,6 +31,7 @@ const PROLONG_EVERY: Duration = Duration::from_secs(8);
 /// A lock that was not prolonged for so long may have expired; the cluster keeps it for 30 s.
 const LOCK_TRUSTED_MS: u64 = 28_000;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+const RUNNING_WITHIN: Duration = Duration::from_secs(300);
 
 pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Result<Exit, Failure> {
     let chosen = [choose(session, &args.choice, true).await?];
@@ -49,11 +52,12 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Resu
         }
         file.flush().await.and(file.sync_all().await).map_err(&unwritable)
     };
-    let saved =
-        locked(session, &chosen, copy).await.and_then(|()| std::fs::rename(&partial, &path).map_err(&unwritable));
-    saved.inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
+    let saved = locked(session, &chosen, copy)
+        .await
+        .and_then(|goals| std::fs::rename(&partial, &path).map(|()| goals).map_err(&unwritable));
+    let goals = saved.inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
     session.terminal.line(&format!("{} is saved in {}", chosen[0].title, args.file.display()))?;
-    Ok(Exit::Done)
+    until_running(session, goals).await
 }
 
 pub(super) async fn restore(session: &mut Session, args: &VolumeFileArgs) -> Result<Exit, Failure> {
@@ -64,9 +68,9 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeFileArgs) -> Res
     agree(session, args.choice.yes, &format!("Stop the tasks of {} and replace all its data?", chosen[0].title))?;
     let copy =
         async { write(open(&chosen[0], true, "").await?, async || file.try_next().await.map_err(&unreadable)).await };
-    locked(session, &chosen, copy).await?;
+    let goals = locked(session, &chosen, copy).await?;
     session.terminal.line(&format!("{} is restored from {}", chosen[0].title, args.file.display()))?;
-    Ok(Exit::Done)
+    until_running(session, goals).await
 }
 
 pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Result<Exit, Failure> {
@@ -105,11 +109,11 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
         }
         Ok(())
     };
-    locked(session, &chosen, copy).await?;
+    let goals = locked(session, &chosen, copy).await?;
     for one in &chosen {
         session.terminal.line(&format!("{} has moved to {}; the old copy is kept", one.title, to.hostname))?;
     }
-    Ok(Exit::Done)
+    until_running(session, goals).await
 }
 
 fn agree(session: &mut Session, yes: bool, question: &str) -> Result<(), Failure> {
@@ -141,13 +145,14 @@ async fn write(
     tokio::try_join!(send, target.output.next()).map(drop)
 }
 
-/// Runs `work` while the volumes are locked and their tasks have stopped.
+/// Runs `work` while the volumes are locked and their tasks have stopped. Returns what ran before.
 async fn locked(
     session: &mut Session,
     volumes: &[ChosenVolume],
     work: impl Future<Output = Result<(), Failure>>,
-) -> Result<(), Failure> {
-    let Some(client) = volumes.first().map(|one| &one.client) else { return Ok(()) };
+) -> Result<Vec<WaitGoal>, Failure> {
+    let Some(client) = volumes.first().map(|one| &one.client) else { return Ok(Vec::new()) };
+    let goals = running_services(&client.snapshot("", 0).await?, volumes);
     let any = async |holds: fn(&v1::Volume) -> bool| {
         let key = |v: &v1::Volume| (v.docker_name.clone(), v.node.clone());
         let all = client.snapshot("", 0).await?.volumes;
@@ -173,7 +178,34 @@ async fn locked(
     };
     // If this fails, the lock ends by itself.
     let _ = change_all(volumes, VolumeAction::Unlock).await;
-    ended
+    ended.map(|()| goals)
+}
+
+fn running_services(snapshot: &v1::Snapshot, volumes: &[ChosenVolume]) -> Vec<WaitGoal> {
+    let of_project = |project: &v1::Project| {
+        let running = snapshot.services.iter().filter(|s| s.state() == Some(ServiceState::Running) && !s.one_off);
+        let own = running
+            .filter_map(|s| Some((s.key.clone().filter(|key| key.project == project.name)?.service, s.replicas)));
+        WaitGoal { project: project.name.clone(), services: own.collect(), ..WaitGoal::default() }
+    };
+    snapshot
+        .projects
+        .iter()
+        .filter(|p| volumes.iter().any(|one| one.volume.project == p.name))
+        .map(of_project)
+        .collect()
+}
+
+async fn until_running(session: &mut Session, goals: Vec<WaitGoal>) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    for goal in goals {
+        let project = goal.project.clone();
+        let ended = wait::until(&mut session.terminal, &client, goal, RUNNING_WITHIN).await?;
+        if !matches!(ended, WaitOutcome::Done(_)) {
+            return wait::conclude(session, ended, RUNNING_WITHIN, &project);
+        }
+    }
+    Ok(Exit::Done)
 }
 
 /// Returns only when the lock may have been lost. Uses wall time, which counts on while this machine sleeps.

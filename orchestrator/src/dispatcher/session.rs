@@ -285,7 +285,10 @@ impl Session {
         if self.door.end_session(self.node, self.id) {
             tracing::info!(node = %self.node, session = self.id.0, "agent disconnected");
             self.door.loaded().remove(&self.node);
-            let _ = self.door.leases.send(LeaseEvent::Closed(self.node));
+            // The grace is for an agent that restarts; a revoked one will not be back.
+            if !self.door.state.borrow().is_node_revoked(self.node) {
+                let _ = self.door.leases.send(LeaseEvent::Closed(self.node));
+            }
         }
     }
 

@@ -29,6 +29,7 @@ fn after_a_silence_the_same_containers_run_as_before() {
         assert!(ctl(other, "get nodes").out.contains("no sign of life for"));
         let events = ctl(other, "events").out;
         assert!(events.contains(&format!("h{at} is lost")) && events.contains("leader-elected"), "{events}");
+        other.apply(&project("p", &[web("web", 8001, 3)]));
         heal(at);
     }
     for round in 0..amount("WHERRY_SILENCES", 0) {

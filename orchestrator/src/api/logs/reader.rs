@@ -98,6 +98,13 @@ impl Reader {
                 Ended::Refused(_) if is_going => break,
                 Ended::Complete if !self.query.follow => break,
                 Ended::Complete => self.next_start(&task.status).await,
+                Ended::Cut(_) if let Some(problem) = self.engine_problem(&task) => {
+                    self.tell(&problem, true);
+                    if !self.query.follow {
+                        break;
+                    }
+                    sleep(AGAIN).await;
+                }
                 Ended::Cut(_) if self.query.follow || asked < ASKED_MAX => sleep(AGAIN).await,
                 Ended::Cut(why) | Ended::Refused(why) => {
                     self.tell(&why, true);
@@ -109,6 +116,12 @@ impl Reader {
             }
         }
         let _ = self.events.send(ReaderEvent::Over(self.id.0));
+    }
+
+    fn engine_problem(&self, task: &Task) -> Option<String> {
+        let node = self.states.borrow().node(task.node).cloned()?;
+        let (host, problem) = (&node.info.hostname, &node.conditions.engine_problem);
+        (!problem.is_empty()).then(|| format!("{host} cannot read its output: {problem}"))
     }
 
     /// Returns the task once it has a container on a reachable node. Reports any obstacle to the client.
