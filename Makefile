@@ -26,7 +26,7 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="engine log doors writes restart replicas names network idle"
+bench: ## measure, each figure beside what it is judged by; PARTS="api engine log doors writes restart replicas names network idle"
 	@packaging/bench $(PARTS)
 
 leftovers-before: ## note the state of this machine
@@ -46,6 +46,10 @@ update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of w
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
 	  packaging/test --profile long -E 'binary(docker_network)'
+
+.PHONY: api
+api: ## 100 000 requests made from the OpenAPI description, schemathesis, and a generated client; needs root
+	WHERRY_REQUESTS=100000 WHERRY_API_TOOLS=1 packaging/test --profile long -E 'binary(docker_api)'
 
 stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'

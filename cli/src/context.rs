@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use proto::join_token::JoinToken;
-use proto::peer::{self, IdentityFileError, PrivateKey, Remote, StoredIdentity, usable_addresses};
+use proto::peer::{
+    self, EnrolError, IdentityFileError, KEY_NOT_PROVED, KeyError, PrivateKey, Remote, StoredIdentity, usable_addresses,
+};
 
 use crate::exit::{Exit, Failure};
 use crate::paths::Places;
@@ -83,7 +85,12 @@ impl Contexts {
             Some(kept) => kept.key().map_err(|e| unusable(name, &e))?,
             None => self.pending_key(&pending)?,
         };
-        let kept = peer::enrol(servers, token, &key, "").await.map_err(|error| {
+        let mut enrolled = peer::enrol(servers.clone(), token, &key, "").await;
+        if earlier.is_none() && matches!(&enrolled, Err(EnrolError::Refused(why)) if why.starts_with(KEY_NOT_PROVED)) {
+            // A cluster with servers of the first release takes only Ed25519.
+            enrolled = peer::enrol(servers, token, &self.save_key(&pending, PrivateKey::generate())?, "").await;
+        }
+        let kept = enrolled.map_err(|error| {
             let exit = if error.may_pass() { Exit::Unreachable } else { Exit::Refused };
             Failure::new(exit, format!("cannot join: {error}"))
         })?;
@@ -98,7 +105,11 @@ impl Contexts {
         if let Some(key) = fs::read(path).ok().and_then(|bytes| PrivateKey::from_pkcs8(&bytes).ok()) {
             return Ok(key);
         }
-        let key = PrivateKey::generate().map_err(|e| Failure::refused(e.to_string()))?;
+        self.save_key(path, PrivateKey::generate_p256())
+    }
+
+    fn save_key(&self, path: &Path, key: Result<PrivateKey, KeyError>) -> Result<PrivateKey, Failure> {
+        let key = key.map_err(|e| Failure::refused(e.to_string()))?;
         self.write(path, key.pkcs8())?;
         Ok(key)
     }

@@ -5,6 +5,8 @@
 use std::fmt;
 use std::io;
 
+use crate::manifest::Problem;
+
 /// ctl's exit codes. They are part of the interface: scripts rely on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
@@ -63,6 +65,8 @@ pub struct Failure {
     pub detail: Vec<String>,
     /// What to do, one line each.
     pub hints: Vec<String>,
+    /// What `places` says, as data for `-o json`.
+    pub problems: Box<[Problem]>,
 }
 
 impl fmt::Display for Failure {
@@ -73,7 +77,14 @@ impl fmt::Display for Failure {
 
 impl Failure {
     pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
-        Failure { exit, message: message.into(), places: Vec::new(), detail: Vec::new(), hints: Vec::new() }
+        Failure {
+            exit,
+            message: message.into(),
+            places: Vec::new(),
+            detail: Vec::new(),
+            hints: Vec::new(),
+            problems: Box::default(),
+        }
     }
 
     pub fn refused(message: impl Into<String>) -> Failure {
@@ -96,6 +107,12 @@ impl Failure {
     pub fn at(mut self, places: impl IntoIterator<Item = String>) -> Failure {
         self.places.extend(places);
         self
+    }
+
+    #[must_use]
+    pub fn with_problems(self, problems: Vec<Problem>) -> Failure {
+        let failure = self.at(problems.iter().map(ToString::to_string));
+        Failure { problems: problems.into(), ..failure }
     }
 
     /// Adds detail lines.

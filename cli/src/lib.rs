@@ -85,6 +85,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
 pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
     let ended = run(session, command).await;
     ended.unwrap_or_else(|failure| {
+        command::report::failure(&mut session.terminal, command, &failure);
         report(&mut session.terminal, &failure);
         failure.exit
     })

@@ -71,7 +71,7 @@ fn stdin() -> Result<Vec<u8>, Failure> {
 pub fn refuse(problems: &[manifest::Problem]) -> Failure {
     let count = problems.len();
     let message = format!("the manifest has {count} problem{}; nothing was sent", plural(count as u64));
-    Failure::refused(message).at(problems.iter().map(ToString::to_string))
+    Failure::refused(message).with_problems(problems.to_vec())
 }
 
 /// The manifest's project name, even if the manifest is invalid.

@@ -62,25 +62,40 @@ struct Arguments {
     /// Write this server's metrics to this file every ten seconds, for Prometheus' node exporter
     #[arg(long, value_name = "PATH", env = "WHERRY_METRICS_FILE")]
     metrics_file: Option<PathBuf>,
-    /// Listen for other hosts on this address: operators on port 7420, agents on 7421, with TLS and certificates only
+    /// Listen for other hosts on this address: operators on port 7420, agents on 7421, with TLS only
     #[arg(long, value_name = "IP", env = "WHERRY_LISTEN")]
     listen: Option<IpAddr>,
     /// The address that other hosts use to reach this server [default: that of --listen]
     #[arg(long, value_name = "IP", env = "WHERRY_ADVERTISE", requires = "listen")]
     advertise: Option<IpAddr>,
+    /// Further DNS names or addresses under which programs reach this server, for its certificate
+    #[arg(long, value_name = "NAME", value_delimiter = ',', env = "WHERRY_TLS_NAMES", value_parser = tls_name)]
+    tls_name: Vec<String>,
 }
 
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(30 * 86_400);
 
+fn tls_name(text: &str) -> Result<String, &'static str> {
+    let is_valid = rustls::pki_types::ServerName::try_from(text).is_ok();
+    is_valid.then(|| text.to_owned()).ok_or("write a DNS name or an IP address, without a port")
+}
+
 /// The TCP settings from `--listen` and `--advertise`.
-fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>) -> anyhow::Result<Option<Tcp>> {
+fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>, tls_names: Vec<String>) -> anyhow::Result<Option<Tcp>> {
     let Some(listen) = listen else { return Ok(None) };
     let advertise = advertise.unwrap_or(listen);
     anyhow::ensure!(
         !advertise.is_unspecified(),
         "--listen {listen} is every address of this host: use --advertise IP to name the one that other hosts reach"
     );
-    Ok(Some(Tcp { listen, advertise, operators: OPERATORS_PORT, agents: AGENTS_PORT, life: CERTIFICATE_LIFE }))
+    Ok(Some(Tcp {
+        listen,
+        advertise,
+        operators: OPERATORS_PORT,
+        agents: AGENTS_PORT,
+        life: CERTIFICATE_LIFE,
+        tls_names,
+    }))
 }
 
 /// Runs the server with the given argv until a signal arrives. Exits with 0 after a requested shutdown.
@@ -138,7 +153,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         dev: false,
         range: arguments.range,
         used: crate::routes::used()?,
-        tcp: tcp(arguments.listen, arguments.advertise)?,
+        tcp: tcp(arguments.listen, arguments.advertise, arguments.tls_name)?,
     };
     let mut terminate = signal(SignalKind::terminate())?;
     // Handle signals during startup too: joining a cluster can wait indefinitely.

@@ -79,6 +79,8 @@ pub struct Tcp {
     pub agents: u16,
     /// Lifetime of issued certificates.
     pub life: Duration,
+    /// Further DNS names and addresses for this server's certificate.
+    pub tls_names: Vec<String>,
 }
 
 /// Why a server did not start, or stopped.
@@ -171,6 +173,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
                 raft: raft.clone(),
                 clock: clock.clone(),
                 life: tcp.life,
+                hosts: doors::hosts(tcp),
                 peers: peers.clone(),
             };
             let tls = own.tls(given, stop.clone()).await?;

@@ -246,8 +246,13 @@ async fn every_step_of_a_plan_is_what_then_happens() {
         let mut web = service(image);
         web.replicas = 2;
         let on_failure = v1::FailureAction::Rollback.into();
-        let update =
-            v1::UpdateSpec { parallelism: 1, monitor_ms: 50, deadline_ms: 60_000, on_failure, ..Default::default() };
+        let update = v1::UpdateSpec {
+            parallelism: Some(1),
+            monitor_ms: Some(50),
+            deadline_ms: 60_000,
+            on_failure,
+            ..Default::default()
+        };
         web.update = Some(update);
         web.drain_ms = Some(0);
         let mut other = service("api:1");

@@ -1,4 +1,4 @@
-# Put in the address and the server_name that this prints:
+# Put in the address that this prints:
 #   ctl token create program --name prometheus --ca-file wherry-ca.pem > wherry-token
 rule_files: [wherry-rules.yml]
 scrape_configs:
@@ -6,7 +6,7 @@ scrape_configs:
     scheme: https
     scrape_interval: 15s
     authorization: &token {type: Bearer, credentials_file: wherry-token}
-    tls_config: &tls {ca_file: wherry-ca.pem, server_name: SERVER_NAME}
+    tls_config: &tls {ca_file: wherry-ca.pem}
     http_sd_configs:
       - url: https://ADDRESS:7420/metrics/targets
         authorization: *token

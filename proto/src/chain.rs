@@ -18,6 +18,15 @@ pub fn in_one_line(error: &(dyn Error + 'static)) -> String {
     line
 }
 
+/// Cuts the middle out of a text of more than `max_bytes`. The end stays, because it says what to do.
+pub fn shorten(text: &str, max_bytes: usize) -> String {
+    if text.len() <= max_bytes {
+        return text.to_owned();
+    }
+    let half = max_bytes.saturating_sub(3) / 2;
+    format!("{}...{}", &text[..text.floor_char_boundary(half)], &text[text.ceil_char_boundary(text.len() - half)..])
+}
+
 #[cfg(test)]
 mod tests {
     use std::io;

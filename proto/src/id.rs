@@ -214,7 +214,7 @@ impl fmt::Display for ServiceKey {
 /// A client id and sequence number, used to deduplicate retried changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
-    /// Chosen at client startup: Unix seconds in the upper 32 bits, random in the lower 32.
+    /// Any unused number. State 9 wants Unix seconds in the upper 32 bits, so ctl puts them there.
     pub client: u64,
     /// Counted up by the client.
     pub sequence: u64,

@@ -32,6 +32,7 @@ pub mod revision;
 pub mod spec;
 pub mod states;
 pub mod streams;
+pub mod syntax;
 pub mod task_state;
 
 /// Request metadata for `Control.GetSnapshot`: answer from the local State, even if stale, instead of the leader's.

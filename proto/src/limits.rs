@@ -14,6 +14,8 @@ pub const MANIFEST_MAX_DEPTH: usize = 64;
 pub const SERVICES_PER_PROJECT_MAX: usize = 500;
 /// Replicas of one service.
 pub const REPLICAS_MAX: u32 = 10_000;
+/// Replicas of all services of one project: the leader looks at each in every round, also at those without a node.
+pub const PROJECT_REPLICAS_MAX: u64 = 20_000;
 /// Releases kept per project.
 pub const RELEASES_KEPT: usize = 10;
 /// Events kept in State's ring.
@@ -34,10 +36,12 @@ pub const AUDIT_ANSWER_MAX: usize = 5_000;
 pub const CLIENT_SESSIONS_KEPT: usize = 10_000;
 /// Outcomes remembered per client session.
 pub const OUTCOMES_PER_SESSION_KEPT: usize = 64;
-/// Seconds by which a client's clock may be ahead of the leader's: what is further in the future is refused.
-pub const CLIENT_AHEAD_MAX_S: u64 = 3_600;
-/// How long clients keep retrying an unanswered change, in seconds.
-pub const RESENT_WITHIN_S: u64 = 60;
+/// Evicted client sessions that are still recognised, so that a late retry is refused and not executed again.
+pub const EVICTED_SESSIONS_KEPT: usize = 50_000;
+/// Problems collected for one request.
+pub const PROBLEMS_MAX: usize = 100;
+/// Bytes of a caller's own text that an error repeats.
+pub const ECHO_MAX_BYTES: usize = 128;
 /// Commands in one log entry.
 pub const BATCH_MAX_COMMANDS: usize = 1024;
 /// Bytes of commands in one log entry.
@@ -70,6 +74,14 @@ pub const ESCALATE_AFTER_FAILURES: u32 = 5;
 pub const DNS_TTL_S: u32 = 1;
 /// Grace before SIGKILL when the manifest does not say, in milliseconds (Compose's default).
 pub const STOP_GRACE_DEFAULT_MS: u64 = 10_000;
+/// Docker's defaults for a health check.
+pub const HEALTH_INTERVAL_DEFAULT_MS: u64 = 30_000;
+pub const HEALTH_TIMEOUT_DEFAULT_MS: u64 = 30_000;
+pub const HEALTH_RETRIES_DEFAULT: u32 = 3;
+/// Shorter than Docker's 5 s, so that readiness is detected quickly.
+pub const HEALTH_START_INTERVAL_DEFAULT_MS: u64 = 1_000;
+/// The lowest memory limit that Docker accepts.
+pub const MEMORY_MIN_BYTES: u64 = 6 << 20;
 
 /// Timeout for a `post_start` hook, so that a hung one is eventually reported.
 pub const POST_START_MAX_MS: u64 = 3_600_000;

@@ -71,7 +71,7 @@ impl Council {
             dev: false,
             range: None,
             used: Vec::new(),
-            tcp: Some(Tcp { listen: local, advertise: local, operators, agents, life: LONG }),
+            tcp: Some(Tcp { listen: local, advertise: local, operators, agents, life: LONG, tls_names: Vec::new() }),
         };
         let running = start(config).await.expect("the server starts");
         self.ports[at] = running.ports().expect("it listens").map(|address| address.port());

@@ -96,9 +96,17 @@ impl Site {
         Site::open(tempfile::tempdir().expect("a temporary directory"), life, true).await
     }
 
-    async fn open(dir: tempfile::TempDir, life: Duration, bootstrap: bool) -> Site {
+    /// A server on the data in `dir`.
+    pub async fn open(dir: tempfile::TempDir, life: Duration, bootstrap: bool) -> Site {
         let local = "127.0.0.1".parse().expect("an address");
-        let tcp = Tcp { listen: local, advertise: local, operators: 0, agents: 0, life };
+        let tcp = Tcp {
+            listen: local,
+            advertise: local,
+            operators: 0,
+            agents: 0,
+            life,
+            tls_names: vec!["api.test".to_owned()],
+        };
         let config = ServerConfig {
             data_dir: dir.path().join("server"),
             api_socket: dir.path().join("api.sock"),

@@ -133,8 +133,7 @@ async fn write_on(
             }
         }
         let request = Some(v1::RequestId { client, sequence });
-        let asked_of =
-            v1::ApplyProjectRequest { request, project: Some(project), expected_release: None, prune: false };
+        let asked_of = v1::ApplyProjectRequest { request, project: Some(project), ..Default::default() };
         let asked = Instant::now();
         let release = loop {
             if stop.load(Ordering::Relaxed) && asked.elapsed() > Duration::from_secs(30) {

@@ -184,10 +184,14 @@ async fn site_pin(site: &Site) -> [u8; 32] {
 
 #[test]
 fn each_call_of_the_schemas_has_a_row() {
-    let schemas =
-        [proto::v1::DESCRIPTOR, tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET];
+    let schemas = [
+        proto::v1::DESCRIPTOR,
+        tonic_health::pb::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ];
     assert_eq!(orchestrator::access::rights::mismatches(&schemas), [""; 0]);
     // A schema without a row is noticed, and a row without a call.
-    let without = &schemas[..2];
+    let without = &schemas[..3];
     assert_eq!(orchestrator::access::rights::mismatches(without).len(), 1);
 }

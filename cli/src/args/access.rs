@@ -35,7 +35,7 @@ pub enum Joining {
     Operator,
     /// A member of the control plane.
     Server,
-    /// A program that reads the metrics.
+    /// A program that calls the API or reads the metrics.
     Program,
 }
 
@@ -52,7 +52,7 @@ pub enum OperatorRole {
 
 #[derive(Debug, ClapArgs)]
 pub struct TokenCreateArgs {
-    /// Who joins by it: agent, operator or server; or program, to read the metrics
+    /// Who joins by it: agent, operator or server; or program, for a bearer token
     #[arg(value_enum, hide_possible_values = true)]
     pub kind: Joining,
     /// How many may join by it
@@ -64,13 +64,13 @@ pub struct TokenCreateArgs {
     /// Write the cluster's CA certificate there, for a program to verify servers with
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<std::path::PathBuf>,
-    /// An operator's role: admin, deployer or viewer [default: viewer]
+    /// admin, deployer or viewer [default: viewer; a program: metrics only]
     #[arg(long, value_enum, hide_possible_values = true)]
     pub role: Option<OperatorRole>,
     /// The only project a deployer or viewer sees [default: all]
     #[arg(long, short, value_name = "NAME")]
     pub project: Option<String>,
-    /// The operator's name, as `ctl operator list` shows it [default: one is made]
+    /// The name of the operator or program [default: one is made]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 }
@@ -155,6 +155,7 @@ EXAMPLES
   ctl token create agent --uses 20 --expires 1d
   ctl token create operator --role admin --name alice > token      then, there:
     ctl context add prod --server SERVER --token-file token
+  ctl token create program --role deployer --project shop --ca-file ca.pem
   ctl token create server > token       then, on the other host:
     orchestrator --listen IP --join SERVER:7421 --token-file token
 

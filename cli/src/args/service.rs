@@ -66,6 +66,8 @@ pub struct RolloutUndoArgs {
     pub scope: InProject,
     #[command(flatten)]
     pub waiting: Waiting,
+    #[command(flatten)]
+    pub output: super::DataOutput,
 }
 
 /// Arguments of `ctl rollout pause` and `resume`.
@@ -76,6 +78,8 @@ pub struct RolloutSteerArgs {
     pub service: String,
     #[command(flatten)]
     pub scope: InProject,
+    #[command(flatten)]
+    pub output: super::DataOutput,
 }
 
 /// Arguments of `ctl stop`, `start` and `restart`.

@@ -60,7 +60,7 @@ fn refused(message: String, refusal: &v1::Refusal) -> Failure {
         "" => problem.message.clone(),
         field => format!("{field}: {}", problem.message),
     });
-    let mut failure = Failure::refused(message).lines(lines);
+    let mut failure = Failure::refused(&message).lines(lines.filter(|line| *line != message));
     failure.hints.extend(refusal.problems.iter().map(|p| p.hint.clone()).filter(|hint| !hint.is_empty()));
     failure.hints.dedup();
     failure

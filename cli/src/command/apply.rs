@@ -10,15 +10,15 @@ use proto::states::{ServiceChange, VolumeState};
 use proto::v1;
 
 use super::readiness::WaitGoal;
-use super::submit;
 use super::wait::{self, WaitOutcome};
+use super::{report, submit};
 use crate::args::{ApplyArgs, DataFormat, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest::Loaded;
 use crate::manifest_loader;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
-use crate::output::{json, views};
+use crate::output::views;
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
@@ -70,7 +70,7 @@ pub async fn send(
     let waiting = asked.waiting;
     let (spec, answer) = submit::apply(session, client, loaded, asked.prune, asked.expected_release).await?;
     if let After::Report(format) = asked.after {
-        return Box::pin(report(session, client, goal(&spec, &answer), &answer, waiting, format)).await;
+        return Box::pin(report::after_waiting(session, client, goal(&spec, &answer), &answer, waiting, format)).await;
     }
     say_changes(session, &spec, &answer)?;
     if waiting.no_wait {
@@ -92,41 +92,6 @@ pub async fn send(
         }
     }
     wait::conclude(session, ended, waiting.timeout, &format!("project {}", spec.name))
-}
-
-async fn report(
-    session: &mut Session,
-    client: &Client,
-    goal: WaitGoal,
-    answer: &v1::ApplyProjectResponse,
-    waiting: Waiting,
-    format: DataFormat,
-) -> Result<Exit, Failure> {
-    let name = goal.project.clone();
-    let ended = match waiting.no_wait {
-        true => None,
-        false => Some(wait::until(&mut session.terminal, client, goal, waiting.timeout).await?),
-    };
-    let state = match &ended {
-        None | Some(WaitOutcome::TimedOut(_) | WaitOutcome::Interrupted) => "accepted",
-        Some(WaitOutcome::Done(_)) => "done",
-        Some(WaitOutcome::Failed(_)) => "failed",
-        Some(WaitOutcome::RolledBack(_)) => "rolled-back",
-        Some(WaitOutcome::Superseded(_)) => "superseded",
-    };
-    let items: Vec<_> = answer
-        .services
-        .iter()
-        .map(|s| serde_json::json!({"name": format!("{name}/{}", s.service), "state": s.change}))
-        .collect();
-    let mut document = serde_json::json!({
-        "kind": "Apply", "name": name, "state": state, "release": answer.release, "changed": answer.changed, "items": items
-    });
-    if let Some(WaitOutcome::Done(snapshot)) = &ended {
-        document["tasks"] = snapshot.tasks.iter().map(|task| serde_json::json!(json::Task::from(task))).collect();
-    }
-    session.terminal.print(&format.render(&document))?;
-    ended.map_or(Ok(Exit::Done), |ended| wait::conclude(session, ended, waiting.timeout, &format!("project {name}")))
 }
 
 fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {

@@ -424,8 +424,9 @@ impl control_server::Control for Fake {
 
 /// An `InvalidArgument` status with one field error in its trailer.
 pub fn refusal(field: &str, message: &str, hint: &str) -> Status {
-    let problem = v1::FieldProblem { field: field.into(), message: message.into(), hint: hint.into() };
-    let bytes = v1::Refusal { problems: vec![problem] }.encode_to_vec();
+    let problem =
+        v1::FieldProblem { field: field.into(), message: message.into(), hint: hint.into(), path: String::new() };
+    let bytes = v1::Refusal { problems: vec![problem], ..Default::default() }.encode_to_vec();
     let mut status = Status::invalid_argument("the project was refused");
     status.metadata_mut().insert_bin("wherry-refusal-bin", tonic::metadata::MetadataValue::from_bytes(&bytes));
     status

@@ -25,6 +25,7 @@ pub mod plan;
 pub mod port_forward;
 mod previous_logs;
 pub mod readiness;
+pub mod report;
 pub mod rollout;
 pub mod rotate_key;
 pub mod run;

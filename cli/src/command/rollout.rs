@@ -8,6 +8,7 @@ use proto::states::{RolloutStatus, SlotState};
 use proto::v1;
 
 use super::readiness::WaitGoal;
+use super::report;
 use super::wait::{self, WaitOutcome};
 use crate::args::{Format, InProject, RolloutArgs, RolloutCommand, RolloutShowArgs, RolloutSteerArgs, RolloutUndoArgs};
 use crate::client::Client;
@@ -163,10 +164,13 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
     let key = service.key.clone().unwrap_or_default();
     let answer = client.steer(key.clone(), v1::RolloutAction::Undo, args.to_release).await?;
     session.terminal.server_notes(&answer.notices);
-    let change = answer.services.iter().find(|s| s.service == key.service).map_or("unchanged", |s| s.change.as_str());
-    session.terminal.line(&format!("{} {change} by release {}", paint(BOLD, &full(&key)), answer.release))?;
-    if args.waiting.no_wait {
-        return Ok(Exit::Done);
+    if args.output.format.is_none() {
+        let change =
+            answer.services.iter().find(|s| s.service == key.service).map_or("unchanged", |s| s.change.as_str());
+        session.terminal.line(&format!("{} {change} by release {}", paint(BOLD, &full(&key)), answer.release))?;
+        if args.waiting.no_wait {
+            return Ok(Exit::Done);
+        }
     }
     let now = client.snapshot(&key.project, 0).await?;
     let replicas = now.services.iter().find(|s| s.key.as_ref() == Some(&key)).map_or(0, |s| s.replicas);
@@ -177,6 +181,9 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
         services: BTreeMap::from([(key.service.clone(), replicas)]),
         ..WaitGoal::default()
     };
+    if let Some(format) = args.output.format {
+        return Box::pin(report::after_waiting(session, &client, goal, &answer, args.waiting, format)).await;
+    }
     let ended = wait::until(&mut session.terminal, &client, goal, args.waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
         let mut own = (**snapshot).clone();
@@ -196,6 +203,10 @@ async fn steer(
     let (client, _, service) = find(session, &args.scope, &args.service).await?;
     let key = service.key.clone().unwrap_or_default();
     let answer = client.steer(key.clone(), action, None).await?;
+    if let Some(format) = args.output.format {
+        session.terminal.print(&format.render(&report::accepted(&key.project, &answer)))?;
+        return Ok(Exit::Done);
+    }
     let note = if answer.changed { "" } else { " already" };
     session.terminal.line(&format!("{} {word}{note}", full(&key)))?;
     Ok(Exit::Done)

@@ -15,7 +15,7 @@ use crate::client::{CallError, Client};
 use crate::dev::build;
 use crate::dev::home::Home;
 use crate::exit::Failure;
-use crate::manifest::Loaded;
+use crate::manifest::{Loaded, Problem};
 use crate::session::Session;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,19 +72,19 @@ async fn prepare(
 
 /// For a dev cluster, checks that bind mount sources exist on this host. In other clusters the agents check.
 async fn check_host_paths(client: &Client, loaded: &Loaded) -> Result<(), Failure> {
-    let mut lines = Vec::new();
+    let mut problems = Vec::new();
     for (name, service) in &loaded.spec.services {
         for (index, mount) in service.container.mounts.iter().enumerate() {
             let Some(path) = mount.needed_on_host().filter(|path| is_absent(path)) else { continue };
-            let place = place(loaded, &format!("services.{name}.volumes[{index}]"));
-            lines.push(format!("{place}`{path}`, to be mounted at {}, is not on this host", mount.target));
+            let message = format!("`{path}`, to be mounted at {}, is not on this host", mount.target);
+            let field = format!("services.{name}.volumes[{index}]");
+            problems.push(problem_at(loaded, &field, message, "put it there, or correct the path"));
         }
     }
-    if lines.is_empty() || client.socket().is_none() || !client.version().await?.dev {
+    if problems.is_empty() || client.socket().is_none() || !client.version().await?.dev {
         return Ok(());
     }
-    lines.push("  hint: put it there, or correct the path".to_owned());
-    Err(Failure::refused("a host path to mount is missing; nothing was sent").at(lines))
+    Err(Failure::refused("a host path to mount is missing; nothing was sent").with_problems(problems))
 }
 
 fn is_absent(path: &str) -> bool {
@@ -151,18 +151,16 @@ async fn with_digests(client: &Client, loaded: &Loaded, purpose: Purpose) -> Res
 /// Converts a call error, mapping each field that the server rejected to its position in the manifest.
 fn locate(error: CallError, loaded: &Loaded) -> Failure {
     let CallError::Refused { message, refusal } = error else { return error.into() };
-    let mut lines = Vec::new();
-    for problem in &refusal.problems {
+    let problems = refusal.problems.into_iter().map(|problem| {
         let field = if problem.field.is_empty() { String::new() } else { format!("{}: ", problem.field) };
-        lines.push(format!("{}{field}{}", place(loaded, &problem.field), problem.message));
-        if !problem.hint.is_empty() {
-            lines.push(format!("  hint: {}", problem.hint));
-        }
-    }
-    Failure::refused(message).at(lines)
+        problem_at(loaded, &problem.field, format!("{field}{}", problem.message), &problem.hint)
+    });
+    Failure::refused(message).with_problems(problems.collect())
 }
 
-/// A field's position as `FILE:LINE:COL: `; empty if unknown.
-fn place(loaded: &Loaded, field: &str) -> String {
-    loaded.spans.locate(field).map(|at| format!("{at}: ")).unwrap_or_default()
+/// A problem at a field's position in the manifest, if that is known.
+fn problem_at(loaded: &Loaded, field: &str, message: String, hint: &str) -> Problem {
+    let (path, line, col) =
+        loaded.spans.locate(field).map(|at| (at.file.to_string(), at.line, at.col)).unwrap_or_default();
+    Problem { path, line, col, message, hint: (!hint.is_empty()).then(|| hint.to_owned()) }
 }

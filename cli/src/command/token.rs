@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use proto::join_token::JoinToken;
 use proto::v1;
 use serde::Serialize;
 
@@ -16,13 +15,13 @@ use crate::time::{age, age_since, rfc3339};
 
 pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exit, Failure> {
     let role = match (args.kind, args.role) {
-        (Joining::Agent | Joining::Server | Joining::Program, Some(_)) => {
-            return Err(Failure::usage("only operators have a role; leave --role out"));
+        (Joining::Agent | Joining::Server, Some(_)) => {
+            return Err(Failure::usage("only operators and programs have a role; leave --role out"));
         }
         (Joining::Agent | Joining::Server | Joining::Program, None) => "",
-        (Joining::Operator, None | Some(OperatorRole::Viewer)) => "viewer",
-        (Joining::Operator, Some(OperatorRole::Deployer)) => "deployer",
-        (Joining::Operator, Some(OperatorRole::Admin)) => "admin",
+        (_, None | Some(OperatorRole::Viewer)) => "viewer",
+        (_, Some(OperatorRole::Deployer)) => "deployer",
+        (_, Some(OperatorRole::Admin)) => "admin",
     };
     let kind = match args.kind {
         Joining::Agent => "agent",
@@ -54,11 +53,11 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
     };
     let mut notes = vec![format!("token {}: {times}, within {valid}; it is not shown again", made.id)];
     notes.push(match (made.address.as_str(), args.kind) {
-        ("", Joining::Program) => "nothing can read the metrics yet: start this server with --listen IP".to_owned(),
-        (address, Joining::Program) => {
-            let name = made.token.parse().map(|token: JoinToken| proto::identity::server_name(token.cluster));
-            format!("for Prometheus: url https://{address}/metrics/targets, server_name {}", name.unwrap_or_default())
+        ("", Joining::Program) => "no program can connect yet: start this server with --listen IP".to_owned(),
+        (address, Joining::Program) if role.is_empty() => {
+            format!("it reads only the metrics: https://{address}/metrics/targets")
         }
+        (address, Joining::Program) => format!("send it as `authorization: Bearer TOKEN` to https://{address}"),
         ("", _) => "other hosts cannot join yet: start this server with --listen IP".to_owned(),
         (address, Joining::Agent) => format!("on the other host: wherry cluster join {address} --token-file FILE"),
         (address, Joining::Server) => {

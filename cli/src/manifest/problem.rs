@@ -44,6 +44,7 @@ pub struct Problem {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
+            0 if self.path.is_empty() => f.write_str(&self.message)?,
             0 => write!(f, "{}: {}", self.path, self.message)?,
             line => write!(f, "{}:{}:{}: {}", self.path, line, self.col, self.message)?,
         }

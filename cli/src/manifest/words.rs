@@ -2,6 +2,8 @@
 //!
 //! Errors are plain messages; the caller, `lower`, adds the position.
 
+pub use proto::syntax::is_host_name;
+
 use std::str::FromStr;
 
 /// A command line split into words.
@@ -155,15 +157,6 @@ pub fn boolean(text: &str) -> Option<bool> {
         "false" | "no" | "n" | "off" => Some(false),
         _ => None,
     }
-}
-
-/// Whether `text` is a DNS name: dot-separated labels of letters, digits, `-` and `_`.
-pub fn is_host_name(text: &str) -> bool {
-    let is_label = |label: &str| {
-        let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        !label.is_empty() && label.len() <= 63 && !label.starts_with('-') && label.chars().all(allowed)
-    };
-    text.len() <= 253 && text.split('.').all(is_label)
 }
 
 #[cfg(test)]

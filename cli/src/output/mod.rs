@@ -30,6 +30,8 @@ pub struct Terminal {
     pub out_is_terminal: bool,
     /// Stdin and stderr are terminals, so prompts are possible.
     pub can_ask: bool,
+    /// Something was written to stdout.
+    pub has_printed: bool,
 }
 
 impl std::fmt::Debug for Terminal {
@@ -71,6 +73,7 @@ impl Terminal {
             height: window(io::stderr()).1,
             out_is_terminal: out_is_terminal && !dumb,
             can_ask: io::stdin().is_terminal() && err_is_terminal,
+            has_printed: false,
             out: Box::new(anstream::AutoStream::auto(io::stdout())),
             err: Box::new(anstream::AutoStream::auto(io::stderr())),
         }
@@ -92,11 +95,13 @@ impl Terminal {
             height: 24,
             out_is_terminal: false,
             can_ask: false,
+            has_printed: false,
         }
     }
 
     /// Writes to stdout and flushes.
     pub fn print(&mut self, text: &str) -> io::Result<()> {
+        self.has_printed = true;
         self.out.write_all(text.as_bytes())?;
         self.out.flush()
     }

@@ -150,11 +150,13 @@ fn cycles(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
 /// Checks that each alias belongs to one service and is not another's name, so that DNS names are unambiguous.
 fn aliases(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
     let mut owners: BTreeMap<&str, &ServiceName> = BTreeMap::new();
+    let mut in_dns: BTreeMap<String, Vec<&ServiceName>> = BTreeMap::new();
+    spec.services.keys().for_each(|name| in_dns.entry(name.in_dns().to_string()).or_default().push(name));
     for (name, service) in &spec.services {
         for (network, aliases) in &service.aliases {
             let field = format!("services.{name}.networks.{network}.aliases");
             for alias in aliases {
-                if spec.services.keys().any(|other| other.in_dns() == alias.as_str() && other != name) {
+                if in_dns.get(alias).into_iter().flatten().any(|other| *other != name) {
                     let message = format!("alias `{alias}` is the name of another service");
                     problems.push(problem(&field, &message, "choose another alias"));
                 }

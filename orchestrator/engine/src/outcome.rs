@@ -6,8 +6,6 @@ use proto::revision::Revision;
 pub use proto::states::ServiceChange;
 use serde::{Deserialize, Serialize};
 
-use super::words::span;
-
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
@@ -101,12 +99,8 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     /// The request id is too old to deduplicate. It may already have been applied, so it is not applied now.
     #[error("the outcome of this request is no longer known; look at the present state before asking again")]
     Forgotten,
-    /// The timestamp in the request id is too far in the future.
-    #[error(
-        "the client's clock is {} ahead of the cluster's: correct the clock on the client or on the servers",
-        span(*seconds * 1_000)
-    )]
-    FromFuture { seconds: u64 },
+    #[error("this request id was used for another call or other content; count `sequence` up for each change")]
+    RequestIdReused,
     #[error("this cluster is already bootstrapped")]
     AlreadyBootstrapped,
     /// The requested pause, resume or undo is not possible.

@@ -1,4 +1,4 @@
-//! Identifies a caller from its certificate or unix socket, checked against the identities in the current State.
+//! Identifies a caller from its token, certificate or unix socket, checked against the current State.
 
 use proto::id::ClusterId;
 use proto::identity::Subject;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::bearer::Bearer;
 use super::{Caller, delegation};
 use crate::engine::State;
 use crate::engine::model::Asker;
@@ -44,10 +45,14 @@ impl Authenticator {
     /// `on_behalf_of` is the original caller if another server forwarded the call.
     pub(super) fn caller(
         &self,
+        bearer: Option<Bearer>,
         certificate: Option<&PeerCert>,
         on_behalf_of: Option<&Asker>,
         call: &str,
     ) -> Result<Caller, Status> {
+        if let Some(bearer) = bearer {
+            return bearer.caller(&self.state.borrow(), self.clock.wall());
+        }
         let Some(shown) = certificate else { return Ok(if self.local { Caller::Local } else { Caller::Nobody }) };
         let (state, now) = (self.state.borrow().clone(), self.clock.wall());
         let caller = match (&shown.name.subject, self.joins) {
@@ -66,8 +71,8 @@ impl Authenticator {
         on_behalf_of.map_or(Ok(caller), |asker| delegation::caller(asker, &state))
     }
 
-    pub(super) fn check_bearer(&self, headers: &tonic::codegen::http::HeaderMap) -> Result<(), Status> {
-        super::bearer::check(headers, &self.state.borrow(), self.clock.wall())
+    pub(super) fn bearer(&self, headers: &tonic::codegen::http::HeaderMap) -> Result<Option<Bearer>, Status> {
+        if self.local { Ok(None) } else { Bearer::of(headers, &self.state.borrow()) }
     }
 }
 

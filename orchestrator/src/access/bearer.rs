@@ -1,36 +1,53 @@
-//! Requests that are plain HTTP and not gRPC: a program's bearer token, and errors as HTTP status codes.
+//! Programs' tokens, sent as `authorization: Bearer TOKEN` and compared with State on each call.
 
+use proto::digest::{same, sha256_hex};
 use proto::join_token::{JoinToken, TokenKind};
 use proto::revision::Wall;
-use tonic::body::Body;
-use tonic::codegen::http::{HeaderMap, Response, StatusCode, header};
-use tonic::{Code, Status};
+use tonic::Status;
+use tonic::codegen::http::{HeaderMap, header};
 
+use super::Caller;
 use crate::engine::State;
 use crate::engine::model::Grant;
 
-pub(super) fn check(headers: &HeaderMap, state: &State, now: Wall) -> Result<(), Status> {
-    let text = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    let shown = text.and_then(|text| JoinToken::read(text, TokenKind::Program).ok());
-    // Hashes are compared, so the time that takes says nothing of the secret.
-    let known = shown.and_then(|shown| {
-        state.tokens().find(|t| t.id == shown.id && t.hash == proto::digest::sha256_hex(&shown.secret))
-    });
-    match known {
-        Some(token) if matches!(token.grant, Grant::Program { .. }) && now < token.expires => Ok(()),
-        _ => Err(Status::unauthenticated("a valid bearer token is needed: `ctl token create program` makes one")),
+/// A token whose secret was right.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Bearer {
+    id: u64,
+    pub(super) expires: Wall,
+}
+
+fn refused(why: &str) -> Status {
+    Status::unauthenticated(format!("{why}; `ctl token create program` makes one"))
+}
+
+fn unknown() -> Status {
+    refused("the token is unknown or was revoked")
+}
+
+/// The program that has this token. Checks neither secret nor expiry: the server that was shown the token does.
+pub(super) fn program(token: u64, state: &State) -> Result<Caller, Status> {
+    match state.token(token).map(|token| token.grant.clone()) {
+        Some(Grant::Program { name, role, project }) => Ok(Caller::Program { token, name, role, project }),
+        _ => Err(unknown()),
     }
 }
 
-/// gRPC sends errors with status 200, which a scraper would take for an empty page.
-pub(super) fn with_http_status(response: Response<Body>) -> Response<Body> {
-    let Some(status) = Status::from_header_map(response.headers()) else { return response };
-    let mut response = Response::new(Body::new(format!("{}\n", status.message())));
-    *response.status_mut() = match status.code() {
-        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
-        Code::PermissionDenied => StatusCode::FORBIDDEN,
-        Code::NotFound | Code::Unimplemented => StatusCode::NOT_FOUND,
-        _ => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    response
+// === impl Bearer ===
+
+impl Bearer {
+    /// `None` if the request has no `authorization` header.
+    pub(super) fn of(headers: &HeaderMap, state: &State) -> Result<Option<Bearer>, Status> {
+        let Some(value) = headers.get(header::AUTHORIZATION) else { return Ok(None) };
+        let words = value.to_str().ok().and_then(|text| text.split_once(' '));
+        let words = words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        let shown = words.and_then(|(_, text)| JoinToken::read(text, TokenKind::Program).ok());
+        let shown = shown.ok_or_else(|| refused("`authorization` must be `Bearer` and a whole program token"))?;
+        let known = state.token(shown.id).filter(|t| same(t.hash.as_bytes(), sha256_hex(&shown.secret).as_bytes()));
+        known.map(|token| Some(Bearer { id: token.id, expires: token.expires })).ok_or_else(unknown)
+    }
+
+    pub(super) fn caller(self, state: &State, now: Wall) -> Result<Caller, Status> {
+        if now < self.expires { program(self.id, state) } else { Err(refused("the token has expired")) }
+    }
 }

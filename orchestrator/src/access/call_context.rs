@@ -11,6 +11,7 @@ use tonic::transport::server::UdsConnectInfo;
 use tonic::{Request, Status};
 
 use super::authenticator::Authenticator;
+use super::bearer::Bearer;
 use super::refusals::Refusals;
 use super::{Caller, delegation, rights};
 use crate::engine::model::{Asker, AuditNote};
@@ -25,6 +26,8 @@ pub struct CallContext {
     /// The gRPC method path.
     path: String,
     caller: Caller,
+    /// Counts instead of the certificate.
+    bearer: Option<Bearer>,
     certificate: Option<Arc<PeerCert>>,
     /// The original caller, if another server forwarded the call.
     on_behalf_of: Option<Asker>,
@@ -54,7 +57,8 @@ impl CallContext {
         refusals: &Refusals,
         request: &http::Request<B>,
     ) -> Result<CallContext, Status> {
-        let leaf = request.extensions().get::<Arc<TlsPeer>>().and_then(|peer| peer.certificate.as_ref());
+        let peer = request.extensions().get::<Arc<TlsPeer>>();
+        let leaf = peer.and_then(|peer| peer.certificate.as_ref());
         let certificate = match leaf.filter(|_| !authenticator.local) {
             None => None,
             Some(leaf) => Some(peer_cert::read(leaf).map(Arc::new).ok_or_else(|| {
@@ -64,10 +68,14 @@ impl CallContext {
         let is_server = certificate.as_ref().is_some_and(|shown| matches!(shown.name.subject, Subject::Server(_)));
         let on_behalf_of = delegation::of(request).filter(|_| is_server);
         let path = request.uri().path().to_owned();
-        let caller = authenticator.caller(certificate.as_deref(), on_behalf_of.as_ref(), &path)?;
+        let bearer = authenticator.bearer(request.headers())?;
+        let caller = authenticator.caller(bearer, certificate.as_deref(), on_behalf_of.as_ref(), &path)?;
+        if let (Some(peer), Some(_)) = (peer, bearer) {
+            peer.promote();
+        }
         let from = on_behalf_of.as_ref().map_or_else(|| origin(request.extensions()), |asker| asker.from.clone());
         let (authenticator, refusals) = (authenticator.clone(), refusals.clone());
-        Ok(CallContext { authenticator, refusals, path, caller, certificate, on_behalf_of, from })
+        Ok(CallContext { authenticator, refusals, path, caller, bearer, certificate, on_behalf_of, from })
     }
 
     /// The context that `Gate` stored in the request's extensions.
@@ -94,12 +102,13 @@ impl CallContext {
         &self.caller
     }
 
-    /// Whether the caller used its own certificate. Forwarded streams are rechecked by the forwarding server.
+    /// Whether the caller used its own certificate or token. The forwarding server rechecks forwarded streams.
     pub(super) fn is_direct(&self) -> bool {
-        self.certificate.is_some() && self.on_behalf_of.is_none()
+        (self.certificate.is_some() || self.bearer.is_some()) && self.on_behalf_of.is_none()
     }
 
-    fn name(&self) -> &str {
+    /// The method without its service.
+    pub fn name(&self) -> &str {
         self.path.rsplit('/').next().unwrap_or(&self.path)
     }
 
@@ -133,7 +142,12 @@ impl CallContext {
 
     /// Authorizes the call again; fails if the caller's permissions were revoked or changed since it began.
     pub fn still(&self) -> Result<(), Status> {
-        let present = self.authenticator.caller(self.certificate.as_deref(), self.on_behalf_of.as_ref(), &self.path)?;
+        let present = self.authenticator.caller(
+            self.bearer,
+            self.certificate.as_deref(),
+            self.on_behalf_of.as_ref(),
+            &self.path,
+        )?;
         rights::allow(&present, &self.path)?;
         match present == self.caller {
             true => Ok(()),
@@ -141,10 +155,11 @@ impl CallContext {
         }
     }
 
-    /// Resolves with the error once the caller loses permission for this call or its certificate expires.
+    /// Resolves with the error once the caller loses permission for this call or its credential expires.
     pub(super) async fn ended(self: Arc<Self>) -> Status {
         let mut people = self.authenticator.people.clone();
         let until = self.certificate.as_ref().map_or(u64::MAX, |shown| shown.name.until.0);
+        let until = self.bearer.map_or(until, |bearer| bearer.expires.0);
         loop {
             people.mark_unchanged();
             if let Err(status) = self.still() {

@@ -22,6 +22,13 @@ pub enum Caller {
         /// If set, the operator is restricted to this project.
         project: Option<ProjectName>,
     },
+    /// Somebody with a bearer token. Without a role it reads only the metrics.
+    Program {
+        token: u64,
+        name: OperatorName,
+        role: Option<OperatorRole>,
+        project: Option<ProjectName>,
+    },
     Nobody,
 }
 
@@ -92,10 +99,19 @@ impl Caller {
         }
     }
 
+    pub fn role(&self) -> Option<OperatorRole> {
+        match self {
+            Caller::Operator { role, .. } => Some(*role),
+            Caller::Program { role, .. } => *role,
+            _ => None,
+        }
+    }
+
     /// The project the caller is restricted to, if any.
     pub fn project(&self) -> Option<&ProjectName> {
         match self {
             Caller::Operator { role: OperatorRole::Deployer | OperatorRole::Viewer, project, .. } => project.as_ref(),
+            Caller::Program { project, .. } => project.as_ref(),
             _ => None,
         }
     }
@@ -108,6 +124,7 @@ impl std::fmt::Display for Caller {
             Caller::Server(id) => write!(f, "server/{id}"),
             Caller::Agent(id) => write!(f, "agent/{id}"),
             Caller::Operator { name, .. } => write!(f, "operator/{name}"),
+            Caller::Program { name, .. } => write!(f, "program/{name}"),
             Caller::Nobody => f.write_str("a caller without a certificate"),
         }
     }

@@ -3,7 +3,7 @@
 //! This gives servers no extra power: they hold the CA key and could issue any certificate.
 
 use proto::identity::Subject;
-use tonic::codegen::http::{HeaderMap, HeaderValue, Request};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request, header};
 use tonic::{Code, Status};
 
 use super::caller::unknown;
@@ -16,8 +16,9 @@ use crate::raft::{ForwardError, Requester};
 const WHO: &str = "wherry-behalf-of";
 const FROM: &str = "wherry-behalf-from";
 
-/// Sets the headers that name the original caller.
+/// Sets the headers that name the original caller, in place of its token.
 pub fn put(headers: &mut HeaderMap, asker: &Asker) {
+    headers.remove(header::AUTHORIZATION);
     for (name, text) in [(WHO, &asker.who), (FROM, &asker.from)] {
         headers.remove(name);
         // Names and addresses are ASCII. An invalid value is left out, and the receiver denies the call.
@@ -39,6 +40,9 @@ pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
         "local" => return Ok(Caller::Local),
         NOBODY => return Ok(Caller::Nobody),
         _ => {}
+    }
+    if let Some(token) = asker.who.strip_prefix(PROGRAM).and_then(|id| u64::from_str_radix(id, 16).ok()) {
+        return super::bearer::program(token, state);
     }
     let subject: Subject = asker.who.parse().map_err(|e| Status::invalid_argument(format!("{WHO}: {e}")))?;
     let revoked = || Status::unauthenticated(format!("{subject} was revoked; join again with a fresh token"));
@@ -67,6 +71,8 @@ pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardErro
 
 /// Header value for a caller without a certificate.
 pub(super) const NOBODY: &str = "nobody";
+/// Precedes the id of a program's token: names of programs are not unique.
+const PROGRAM: &str = "program-token/";
 
 impl Caller {
     /// Builds the caller for an enrolled identity from its grant.
@@ -84,6 +90,7 @@ impl Caller {
     pub(crate) fn for_servers(&self) -> String {
         match self {
             Caller::Nobody => NOBODY.to_owned(),
+            Caller::Program { token, .. } => format!("{PROGRAM}{token:016x}"),
             other => other.to_string(),
         }
     }

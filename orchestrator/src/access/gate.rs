@@ -13,7 +13,7 @@ use tonic::codegen::http::{Request, Response};
 use tower::{Layer, Service};
 
 use super::authenticator::Authenticator;
-use super::{CallContext, Caller, Refusals, RevocableBody, bearer, rights};
+use super::{CallContext, Caller, Refusals, RevocableBody, rights};
 use crate::engine::State;
 use crate::raft::Clock;
 
@@ -69,31 +69,13 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if !request.uri().path().starts_with(rights::METRICS) {
-            return self.admit(request);
-        }
-        let answer: Self::Future = match self.gate.authenticator.check_bearer(request.headers()) {
-            Ok(()) => self.admit(request),
-            Err(status) => Box::pin(async move { Ok(status.into_http()) }),
-        };
-        Box::pin(async move { answer.await.map(bearer::with_http_status) })
-    }
-}
-
-impl<S> Gated<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-    S::Future: Send + 'static,
-    S::Error: 'static,
-{
-    fn admit(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let Gate { authenticator, refusals } = &self.gate;
         let judged = CallContext::new(authenticator, refusals, &request).and_then(|context| {
             match rights::allow(context.caller(), request.uri().path()) {
                 Ok(()) => Ok(Arc::new(context)),
-                // Not audited: anonymous callers could fill the Raft log.
-                Err(why) if *context.caller() == Caller::Nobody => Err(why),
+                // Not audited: anonymous callers could fill the Raft log, and an unknown method denies nothing.
+                Err(why) if *context.caller() == Caller::Nobody || why.code() == tonic::Code::Unimplemented => Err(why),
                 Err(why) => Err(context.refused("", String::new(), why)),
             }
         });

@@ -1,7 +1,7 @@
 //! Authentication and authorization for all gRPC services: one permission table, deny by default.
 //!
 //! # Flow
-//! `gate` wraps every service. It identifies the caller (local socket, verified certificate or anonymous), checks in
+//! `gate` wraps every service. It identifies the caller (local socket, certificate, token or anonymous), checks in
 //! State that the identity is still valid, and looks the call up in `rights`. Handlers then use the request's
 //! `CallContext` for checks that depend on the message: which node, which project.
 //!

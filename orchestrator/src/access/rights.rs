@@ -168,12 +168,15 @@ calls! {
         Check                No  No  Yes Yes Yes No  Here;
         Watch                No  No  Yes Yes Yes No  Here;
     }
+    "grpc.reflection.v1alpha.ServerReflection" {
+        ServerReflectionInfo No  No  Yes Yes Yes No  Here;
+    }
     "grpc.reflection.v1.ServerReflection" {
         ServerReflectionInfo No  No  Yes Yes Yes No  Here;
     }
 }
 
-/// Paths below this are plain HTTP. The gate asks for a program's token there, in the place of a certificate.
+/// Paths below this are plain HTTP. They tell of all projects, so only programs that are held to none may read them.
 pub const METRICS: &str = "/metrics/";
 /// By prefix; the first that fits counts.
 const METRICS_ROWS: &[Row] = &[
@@ -183,7 +186,7 @@ const METRICS_ROWS: &[Row] = &[
 ];
 
 const fn page(call: &'static str, route: CallRoute) -> Row {
-    Row { call, server: No, agent: No, admin: No, deployer: No, viewer: No, nobody: Yes, route }
+    Row { call, server: No, agent: No, admin: No, deployer: No, viewer: No, nobody: No, route }
 }
 
 fn service(key: Option<&v1::ServiceKey>) -> About<'_> {
@@ -240,9 +243,13 @@ pub fn right(caller: &Caller, call: &str) -> Right {
         Caller::Local => Yes,
         Caller::Server(_) => row.server,
         Caller::Agent(_) => row.agent,
-        Caller::Operator { role: OperatorRole::Admin, .. } => row.admin,
-        Caller::Operator { role: OperatorRole::Deployer, .. } => row.deployer,
-        Caller::Operator { role: OperatorRole::Viewer, .. } => row.viewer,
+        Caller::Program { project: None, .. } if call.starts_with(METRICS) => Yes,
+        Caller::Operator { .. } | Caller::Program { .. } => match caller.role() {
+            Some(OperatorRole::Admin) => row.admin,
+            Some(OperatorRole::Deployer) => row.deployer,
+            Some(OperatorRole::Viewer) => row.viewer,
+            None => No,
+        },
         Caller::Nobody => row.nobody,
     }
 }
@@ -253,10 +260,15 @@ pub fn allow(caller: &Caller, call: &str) -> Result<(), Status> {
     }
     let name = call.rsplit('/').next().unwrap_or(call);
     Err(match caller {
+        _ if row(call).is_none() => Status::unimplemented(format!("this server has no method {call}")),
         Caller::Nobody => Status::unauthenticated(format!(
-            "{name} needs a certificate, and none was shown; join with a token first: `ctl token create` makes one"
+            "{name} needs a certificate or a bearer token, and none was shown; see `ctl token create --help`"
         )),
-        Caller::Operator { role, .. } => {
+        _ if call.starts_with(METRICS) => Status::permission_denied("metrics need a program token without --project"),
+        Caller::Program { role: None, .. } => {
+            Status::permission_denied(format!("{caller} may only read the metrics; make a token with --role"))
+        }
+        _ if let Some(role) = caller.role() => {
             let role = role.as_str();
             Status::permission_denied(format!("{caller} is a {role}, and a {role} may not call {name}; ask an admin"))
         }

@@ -1,9 +1,12 @@
 //! Uploads of config and secret contents. Secrets are encrypted before they are proposed to Raft.
 
 use proto::convert::enumerated;
+use proto::id::BlobDigest;
 use proto::limits::BLOB_MAX_BYTES;
 use proto::spec::BlobKind;
 use proto::v1;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
 use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
@@ -18,6 +21,25 @@ fn unsealed(error: &SealError) -> Status {
     Status::unavailable(error.to_string())
 }
 
+const ANNOUNCED_KEPT: usize = 10_000;
+
+/// The digests that were last asked for with `digest_only`: content that its caller has, and would upload.
+#[derive(Debug, Clone, Default)]
+pub(super) struct AnnouncedBlobs(Arc<Mutex<VecDeque<BlobDigest>>>);
+
+impl AnnouncedBlobs {
+    fn add(&self, digest: &BlobDigest) {
+        let mut digests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        digests.push_front(digest.clone());
+        digests.truncate(ANNOUNCED_KEPT);
+    }
+
+    /// Those that are `wanted`.
+    pub(super) fn among(&self, wanted: impl Fn(&BlobDigest) -> bool) -> Vec<BlobDigest> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|digest| wanted(digest)).cloned().collect()
+    }
+}
+
 // === impl Api ===
 
 impl Api {
@@ -27,7 +49,7 @@ impl Api {
         call: &CallContext,
         request: v1::PutBlobRequest,
     ) -> Result<v1::PutBlobResponse, Status> {
-        let kind: BlobKind = enumerated("kind", request.kind).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let kind: BlobKind = enumerated("kind", request.kind).map_err(super::changes::invalid)?;
         let content = Zeroizing::new(request.content);
         if content.len() > BLOB_MAX_BYTES {
             let message = format!("{} bytes, at most {BLOB_MAX_BYTES} are allowed", content.len());
@@ -35,6 +57,7 @@ impl Api {
         }
         let digest = self.sealer.digest(&self.present(), kind, &content).map_err(|e| unsealed(&e))?;
         if request.digest_only {
+            self.announced.add(&digest);
             return Ok(v1::PutBlobResponse { digest: digest.0 });
         }
         let state = self.present();

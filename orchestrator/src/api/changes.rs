@@ -2,34 +2,23 @@
 
 use proto::convert::{ConvertError, parsed, required};
 use proto::id::{ServiceKey, Slot};
-use proto::spec::ProjectSpec;
 use proto::v1;
 use tonic::Status;
 
-use super::{Api, refusal};
+use super::{Api, spec};
 use crate::access::CallContext;
 use crate::engine::{Command, Outcome, explain};
+use crate::errors;
 
 pub(super) fn invalid(error: ConvertError) -> Status {
-    refusal::wrong_field(
-        &error.field,
-        &error.problem,
-        "this client and server disagree about the schema; compare `ctl version`",
-    )
+    errors::invalid(spec::unreadable(error).collect())
 }
 
 pub(super) fn changed(outcome: &Outcome) -> Result<v1::ChangeResponse, Status> {
     match outcome {
         Outcome::Done { revision, changed } => Ok(v1::ChangeResponse { revision: revision.0, changed: *changed }),
-        other => Err(Status::internal(format!("unexpected outcome {other:?}"))),
+        other => Err(errors::unexpected(&other)),
     }
-}
-
-/// Converts an apply request into a command for the given State version.
-pub(super) fn put_project(request: v1::ApplyProjectRequest, version: u32) -> Result<Command, Status> {
-    let spec: ProjectSpec = required("project", request.project).map_err(invalid)?;
-    let spec = spec.for_version(version);
-    Ok(Command::PutProject { spec: Box::new(spec), expected_release: request.expected_release, prune: request.prune })
 }
 
 /// Converts the outcome of an apply into its response.
@@ -45,7 +34,7 @@ pub(super) fn applied(outcome: Outcome) -> Result<v1::ApplyProjectResponse, Stat
                 .collect(),
             notices,
         }),
-        other => Err(Status::internal(format!("unexpected outcome {other:?}"))),
+        other => Err(errors::unexpected(&other)),
     }
 }
 
@@ -58,8 +47,10 @@ impl Api {
         request: v1::ApplyProjectRequest,
     ) -> Result<v1::ApplyProjectResponse, Status> {
         let id = request.request;
-        let command = put_project(request, self.present().version())?;
-        applied(self.change_anywhere(call, id, command).await?)
+        let (command, notices) = spec::admit(request, &self.present())?;
+        let mut response = applied(self.change_anywhere(call, id, command).await?)?;
+        response.notices.extend(notices);
+        Ok(response)
     }
 
     pub(super) async fn remove_project(
@@ -87,6 +78,7 @@ impl Api {
         request: v1::ScaleServiceRequest,
     ) -> Result<v1::ChangeResponse, Status> {
         let service = required("service", request.service).map_err(invalid)?;
+        spec::admit_scale(&service, request.replicas, &self.present())?;
         let command = Command::ScaleService { service, replicas: request.replicas };
         changed(&self.change_anywhere(call, request.request, command).await?)
     }

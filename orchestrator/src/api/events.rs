@@ -47,7 +47,7 @@ impl Filter {
     fn of(request: &v1::WatchEventsRequest) -> Result<Filter, Status> {
         let project = match request.project.as_str() {
             "" => None,
-            name => Some(name.parse().map_err(|e| Status::invalid_argument(format!("project: {e}")))?),
+            name => Some(name.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?),
         };
         Ok(Filter { project, subject: request.subject.clone() })
     }

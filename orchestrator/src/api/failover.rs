@@ -77,14 +77,15 @@ impl Api {
         request: v1::ChangeVolumeRequest,
     ) -> Result<v1::ChangeResponse, Status> {
         let action = match request.action() {
-            v1::VolumeAction::Unspecified => return Err(Status::invalid_argument("action: is missing")),
+            v1::VolumeAction::Unspecified => return Err(super::refusal::missing("action")),
             v1::VolumeAction::Abandon => VolumeAction::Abandon,
             v1::VolumeAction::Remove => VolumeAction::Remove,
             v1::VolumeAction::Lock => VolumeAction::Lock,
             v1::VolumeAction::Unlock => VolumeAction::Unlock,
             v1::VolumeAction::Move => VolumeAction::MoveTo(self.node_called(&request.to_node).await?),
         };
-        let project = request.project.parse().map_err(|e| Status::invalid_argument(format!("project: {e}")))?;
+        let project =
+            request.project.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?;
         let volume = VolumeKey { project, name: request.name, node: self.node_called(&request.node).await? };
         changes::changed(&self.change(call, request.request, Command::ChangeVolume { volume, action }).await?)
     }

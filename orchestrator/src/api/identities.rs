@@ -1,17 +1,20 @@
 //! Handlers that create, list and revoke join tokens, and list and revoke enrolled identities.
 
-use proto::identity::{OperatorRole, Subject};
+use proto::identity::{OperatorName, OperatorRole, Subject};
 use proto::join_token::{JoinToken, TokenKind};
 use proto::revision::Wall;
 use proto::states::TokenState;
 use proto::v1;
+use std::str::FromStr;
 use tonic::Status;
 
+use super::refusal::both;
 use super::{Api, changes, refusal};
 use crate::access::CallContext;
 use crate::engine::Command;
 use crate::engine::model::{Grant, Identity, Token};
 use crate::enrolment::draw;
+use crate::errors;
 
 /// Maximum token lifetime: 30 days. A token is a short-lived bootstrap secret, not a permanent credential.
 const VALID_MAX_MS: u64 = 30 * 86_400_000;
@@ -31,22 +34,11 @@ impl Api {
         let state = self.present();
         let cluster = state.cluster().ok_or_else(|| Status::unavailable("there is no cluster yet"))?;
         let (id, secret) = draw()?;
-        let (kind, grant) = grant(&request, id)?;
-        if !(1..=USES_MAX).contains(&request.uses) {
-            return Err(refusal::wrong_field("uses", &format!("between 1 and {USES_MAX}"), "make several tokens"));
-        }
-        if kind == TokenKind::Program {
-            if !(1..=PROGRAM_VALID_MAX_MS).contains(&request.valid_ms) {
-                return Err(refusal::wrong_field("expires", "must be in the future, by at most 3650 days", ""));
-            }
-        } else if !(1..=VALID_MAX_MS).contains(&request.valid_ms) {
-            let hint = "nodes and operators that joined keep their access after the token expires";
-            return Err(refusal::wrong_field("expires", "must be in the future, by at most 30 days", hint));
-        }
+        let ((kind, grant), _) = both(grant(&request, id), both(check_uses(&request), check_lifetime(&request)))?;
         let made = self.clock.wall();
         let expires = Wall(made.0.saturating_add(request.valid_ms));
         let hash = proto::digest::sha256_hex(&secret);
-        let token = Token { id, hash, grant, uses: request.uses, used: 0, made, expires };
+        let token = Token { id, hash, grant, uses: request.uses.max(1), used: 0, made, expires };
         self.change(call, None, Command::PutToken { token }).await?;
         let pin = self.authority.now()?.pin();
         let authority = proto::identity::pem(self.authority.now()?.certificate());
@@ -99,39 +91,60 @@ impl Api {
     }
 }
 
+fn wrong(field: &str, message: impl ToString) -> Status {
+    refusal::wrong_field(field, &message.to_string(), "see `ctl token create --help`")
+}
+
+fn check_uses(request: &v1::CreateTokenRequest) -> Result<(), Status> {
+    match (request.kind.as_str(), request.uses) {
+        ("program", 2..) => Err(wrong("uses", "a program's token can be used any number of times; leave it out")),
+        ("program", _) | (_, 1..=USES_MAX) => Ok(()),
+        _ => Err(refusal::wrong_field("uses", &format!("between 1 and {USES_MAX}"), "make several tokens")),
+    }
+}
+
+fn check_lifetime(request: &v1::CreateTokenRequest) -> Result<(), Status> {
+    let (max_ms, hint) = match request.kind.as_str() {
+        "program" => (PROGRAM_VALID_MAX_MS, ""),
+        _ => (VALID_MAX_MS, "nodes and operators that joined keep their access after the token expires"),
+    };
+    if (1..=max_ms).contains(&request.valid_ms) {
+        return Ok(());
+    }
+    let message = format!("must be in the future, by at most {} days", max_ms / 86_400_000);
+    Err(errors::invalid(vec![v1::FieldProblem {
+        field: "expires".to_owned(),
+        ..errors::problem("valid_ms", &message, hint)
+    }]))
+}
+
+fn optional<T: FromStr<Err: ToString>>(field: &str, text: &str) -> Result<Option<T>, Status> {
+    (!text.is_empty()).then(|| text.parse().map_err(|e| wrong(field, e))).transpose()
+}
+
 fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant), Status> {
-    let wrong = |field: &str, message: String| refusal::wrong_field(field, &message, "see `ctl token create --help`");
     match request.kind.as_str() {
         "agent" | "server" if !(request.role.is_empty() && request.project.is_empty() && request.name.is_empty()) => {
-            Err(wrong("kind", "agents and servers have no role, project or name".to_owned()))
+            Err(wrong("kind", "agents and servers have no role, project or name"))
         }
         "agent" => Ok((TokenKind::Agent, Grant::Agent)),
         "server" => Ok((TokenKind::Server, Grant::Server)),
-        "program" if !(request.role.is_empty() && request.project.is_empty() && request.uses == 1) => Err(wrong(
-            "kind",
-            "a program reads all metrics, any number of times: it has no role, project or uses".to_owned(),
-        )),
-        "program" => {
-            let name = if request.name.is_empty() { "program" } else { &request.name };
-            Ok((TokenKind::Program, Grant::Program { name: name.parse().map_err(|e| wrong("name", format!("{e}")))? }))
-        }
-        "operator" => {
-            let role: OperatorRole = request.role.parse().map_err(|e| wrong("role", format!("{e}")))?;
-            let project = match request.project.as_str() {
-                "" => None,
-                text => Some(text.parse().map_err(|e| wrong("project", format!("{e}")))?),
-            };
-            if role == OperatorRole::Admin && project.is_some() {
-                return Err(wrong("project", "an admin is not restricted to a project; make a deployer".to_owned()));
-            }
-            let name = match request.name.as_str() {
-                "" => format!("operator-{:06x}", id >> 40),
-                text => text.to_owned(),
-            };
-            let name = name.parse().map_err(|e| wrong("name", format!("{e}")))?;
-            Ok((TokenKind::Operator, Grant::Operator { role, project, name }))
-        }
+        "operator" | "program" => grant_with_role(request, id),
         other => Err(wrong("kind", format!("`{other}` is not agent, operator, server or program"))),
+    }
+}
+
+fn grant_with_role(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant), Status> {
+    let name = if request.name.is_empty() { &format!("{}-{:06x}", request.kind, id >> 40) } else { &request.name };
+    let rights = both(optional("role", &request.role), optional("project", &request.project));
+    let ((role, project), name) = both(rights, name.parse::<OperatorName>().map_err(|e| wrong("name", e)))?;
+    match (request.kind.as_str(), role, &project) {
+        (_, Some(OperatorRole::Admin), Some(_)) => {
+            Err(wrong("project", "an admin is not restricted to a project; make a deployer"))
+        }
+        ("operator", None, _) | (_, None, Some(_)) => Err(wrong("role", "is missing: admin, deployer or viewer")),
+        ("operator", Some(role), _) => Ok((TokenKind::Operator, Grant::Operator { role, project, name })),
+        _ => Ok((TokenKind::Program, Grant::Program { name, role, project })),
     }
 }
 
@@ -139,7 +152,12 @@ fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant)
 fn words(grant: &Grant) -> [String; 4] {
     match grant {
         Grant::Agent | Grant::Node(_) => ["agent".to_owned(), String::new(), String::new(), String::new()],
-        Grant::Program { name } => ["program".to_owned(), String::new(), String::new(), name.to_string()],
+        Grant::Program { name, role, project } => [
+            "program".to_owned(),
+            role.map_or("", OperatorRole::as_str).to_owned(),
+            project.as_ref().map(ToString::to_string).unwrap_or_default(),
+            name.to_string(),
+        ],
         Grant::Server => ["server".to_owned(), String::new(), String::new(), String::new()],
         Grant::Operator { role, project, name } => [
             "operator".to_owned(),

@@ -30,8 +30,9 @@ struct ServiceQuestions<'a> {
 impl Api {
     pub(super) async fn resolve_images(
         &self,
-        request: v1::ResolveImagesRequest,
+        mut request: v1::ResolveImagesRequest,
     ) -> Result<v1::ResolveImagesResponse, Status> {
+        request.project.iter_mut().for_each(|project| drop(super::spec::fill_defaults(project)));
         let spec: ProjectSpec = required("project", request.project).map_err(invalid)?;
         let state = self.present();
         let mut response = v1::ResolveImagesResponse::default();

@@ -45,8 +45,7 @@ impl Api {
 
     /// Streams one service's logs in arrival order, for older versions of ctl.
     async fn open_as_it_comes(&self, request: v1::LogsRequest, sender: Out) -> Result<(), Status> {
-        let key: ServiceKey =
-            required("service", request.service).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let key: ServiceKey = required("service", request.service).map_err(super::changes::invalid)?;
         let query = v1::LogQuery { batched: false, ..request.query.unwrap_or_default() };
         let tasks = self.tasks_to_read(&key, request.slot.map(Slot))?;
         for task in tasks {
@@ -136,7 +135,11 @@ struct Target {
 impl Target {
     fn of(wire: v1::LogTarget) -> Result<Target, Status> {
         if wire.project.is_empty() || (wire.service.is_empty() && wire.slot.is_some()) {
-            return Err(Status::invalid_argument("a log target must be a project, a service or a service's slot"));
+            return Err(super::refusal::wrong_field(
+                "targets",
+                "each must be a project, a service or a service's slot",
+                "",
+            ));
         }
         Ok(Target { project: wire.project, service: wire.service, slot: wire.slot.map(Slot) })
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 use tower::Layer;
 
-use super::{Api, Flow, refusal};
+use super::{Api, Flow};
 use crate::access::{CallContext, admit_part};
 use crate::forward::is_for_another;
 
@@ -42,7 +42,7 @@ impl Api {
                     None => Err(Status::invalid_argument("this server does not know this kind of change; upgrade it")),
                 };
                 Ok(v1::ChangeAnswer {
-                    answer: Some(answer.unwrap_or_else(|why| Answer::Refused(refusal::to_message(&why)))),
+                    answer: Some(answer.unwrap_or_else(|why| Answer::Refused(crate::errors::to_message(&why)))),
                 })
             }
         });

@@ -9,6 +9,7 @@ mod changes;
 mod difference;
 mod events;
 mod failover;
+mod field_paths;
 mod history;
 mod identities;
 mod images;
@@ -23,6 +24,7 @@ mod rotation;
 mod servers;
 mod services;
 mod snapshot;
+mod spec;
 mod streams;
 mod views;
 mod volume_copy;
@@ -62,6 +64,7 @@ pub struct Api {
     place: ServerSelf,
     trouble: Trouble,
     views: views::Views,
+    announced: blobs::AnnouncedBlobs,
     audited_forwards: streams::AuditedForwards,
     /// Forwards changes from a `MakeChanges` stream to the leader.
     forward: Forward,
@@ -113,6 +116,7 @@ impl Api {
             place,
             trouble,
             views,
+            announced: Default::default(),
             forward,
             stop,
         }
@@ -137,7 +141,7 @@ impl Api {
         command: Command,
     ) -> Result<Outcome, Status> {
         let request = request.map(|r| RequestId { client: r.client, sequence: r.sequence });
-        became(self.raft.propose_by(call.asker(), request, command).await)
+        became(call, self.raft.propose_by(call.asker(), request, command).await)
     }
 
     /// Like `change`, but also works on a follower. For calls whose response needs only the command's outcome.
@@ -148,13 +152,13 @@ impl Api {
         command: Command,
     ) -> Result<Outcome, Status> {
         let request = request.map(|r| RequestId { client: r.client, sequence: r.sequence });
-        became(self.raft.propose_for(call.requester(), call.asker(), request, command).await)
+        became(call, self.raft.propose_for(call.requester(), call.asker(), request, command).await)
     }
 }
 
-fn became(proposed: Result<Applied, ProposeError>) -> Result<Outcome, Status> {
+fn became(call: &CallContext, proposed: Result<Applied, ProposeError>) -> Result<Outcome, Status> {
     match proposed {
-        Ok(Applied { outcome: Outcome::Rejected(rejection), .. }) => Err(refusal::rejected(&rejection)),
+        Ok(Applied { outcome: Outcome::Rejected(rejection), .. }) => Err(refusal::rejected(&rejection, call.name())),
         Ok(Applied { outcome, .. }) => Ok(outcome),
         Err(error) => Err(refusal::not_proposed(&error)),
     }

@@ -41,7 +41,7 @@ impl Api {
             Outcome::NodeRemoved { revision, tasks, volumes } => {
                 Ok(v1::RemoveNodeResponse { revision: revision.0, tasks, volumes })
             }
-            other => Err(Status::internal(format!("unexpected outcome {other:?}"))),
+            other => Err(crate::errors::unexpected(&other)),
         }
     }
 }
@@ -66,7 +66,7 @@ pub(super) fn named(state: &State, text: &str) -> Result<NodeId, Status> {
         (several, _) => {
             let ids: Vec<String> = several.iter().map(ToString::to_string).collect();
             let message = format!("{} nodes are called `{text}`: name one by its id: {}", ids.len(), ids.join(", "));
-            Err(Status::invalid_argument(message))
+            Err(super::refusal::wrong_field("node", &message, ""))
         }
     }
 }

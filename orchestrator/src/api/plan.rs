@@ -2,54 +2,59 @@
 //!
 //! Reads only this server's State and never proposes.
 
-use proto::id::{BlobDigest, ProjectName, ServiceKey, ServiceName};
-use proto::spec::{FileMount, ProjectSpec};
+use proto::id::{ProjectName, ServiceKey, ServiceName};
+use proto::spec::ProjectSpec;
 use proto::v1;
 use std::collections::BTreeMap;
+use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::changes::{applied, put_project};
-use super::{Api, difference, refusal};
+use super::changes::applied;
+use super::field_paths::APPLY;
+use super::{Api, difference, refusal, spec};
 use crate::engine::explain::NoNode;
 use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
 use crate::engine::plan::Planned;
 use crate::engine::preview::{Preview, Step, in_words, preview, project_of};
 use crate::engine::{Command, Outcome, State};
+use crate::errors;
+
+/// Plans that are computed at once. More would take the processors from the leader and the log.
+static PLANNING: Semaphore = Semaphore::const_new(2);
 
 // === impl Api ===
 
 impl Api {
     /// Simulates an apply on a blocking thread, because it scans every task over many reconcile rounds.
     pub(super) async fn plan(&self, request: v1::ApplyProjectRequest) -> Result<v1::PlanProjectResponse, Status> {
+        let turn = PLANNING.acquire().await;
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
         let wall = self.clock.wall();
-        let Command::PutProject { spec, expected_release, prune } = put_project(request, state.version())? else {
-            return Err(Status::internal("the apply request produced an unexpected command"));
-        };
+        let (command, notices) = spec::admit(request, &state)?;
+        let Command::PutProject { spec, .. } = &command else { return Err(errors::unexpected(&"not a project")) };
+        let (project, uploads) = (spec.name.clone(), self.uploads(&state, spec));
         let foreseen = tokio::task::spawn_blocking(move || {
-            let (project, uploads) = (spec.name.clone(), uploads(&state, &spec));
-            let command = Command::PutProject { spec, expected_release, prune };
+            let _turn = turn;
             let preview = preview(&state, uploads, command, &project, now, wall);
-            preview.map(|p| (response(&state, &p, &project), p.outcome)).map_err(|r| refusal::rejected(&r))
+            preview.map(|p| (response(&state, &p, &project), p.outcome)).map_err(|r| refusal::rejected(&r, APPLY))
         });
-        let (response, outcome) = foreseen.await.map_err(|e| Status::internal(e.to_string()))??;
-        Ok(v1::PlanProjectResponse { apply: Some(applied(outcome)?), ..response })
+        let (response, outcome) = foreseen.await.map_err(|e| errors::unexpected(&e))??;
+        let mut apply = applied(outcome)?;
+        apply.notices.extend(notices);
+        Ok(v1::PlanProjectResponse { apply: Some(apply), ..response })
     }
-}
 
-/// Empty stand-ins for the blobs that a real apply would upload first.
-fn uploads(state: &State, spec: &ProjectSpec) -> Vec<Command> {
-    let files = spec.services.values().flat_map(|s| s.container.files.iter());
-    let absent: BTreeMap<&BlobDigest, &FileMount> =
-        files.filter(|f| state.blob(&f.digest).is_none()).map(|f| (&f.digest, f)).collect();
-    let upload = |f: &FileMount| Command::PutBlob {
-        digest: f.digest.clone(),
-        kind: f.kind,
-        content: Content::Plain { bytes: Vec::new() },
-    };
-    absent.into_values().map(upload).collect()
+    /// Empty stand-ins for the blobs that a real apply would upload first.
+    fn uploads(&self, state: &State, spec: &ProjectSpec) -> Vec<Command> {
+        let files = spec.services.values().flat_map(|s| s.container.files.iter());
+        let mut absent: BTreeMap<_, _> =
+            files.filter(|f| state.blob(&f.digest).is_none()).map(|f| (f.digest.clone(), f.kind)).collect();
+        let announced = self.announced.among(|digest| absent.contains_key(digest));
+        let upload = |(digest, kind)| Command::PutBlob { digest, kind, content: Content::Plain { bytes: Vec::new() } };
+        announced.iter().filter_map(|digest| absent.remove_entry(digest)).map(upload).collect()
+    }
 }
 
 fn response(state: &State, preview: &Preview, project: &ProjectName) -> v1::PlanProjectResponse {

@@ -1,21 +1,17 @@
 //! Maps engine rejections and failed proposals to gRPC statuses.
 
-use prost::Message;
 use proto::v1;
-use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
+use super::field_paths;
 use crate::engine::Rejection;
-use crate::engine::outcome::FieldProblem;
+use crate::errors;
 use crate::raft::ProposeError;
 
-/// Trailer that carries an encoded `Refusal`.
-const TRAILER: &str = "wherry-refusal-bin";
-
-/// The status for a command that the engine rejected.
-pub(super) fn rejected(rejection: &Rejection) -> Status {
+/// The status for a command of `call` that the engine rejected.
+pub(super) fn rejected(rejection: &Rejection, call: &str) -> Status {
     let code = match rejection {
-        Rejection::Inadmissible(_) => Code::InvalidArgument,
+        Rejection::Inadmissible(problems) => return errors::invalid(field_paths::located(problems, call)),
         Rejection::NoProject(_)
         | Rejection::NoService(_)
         | Rejection::NoNode(_)
@@ -27,7 +23,6 @@ pub(super) fn rejected(rejection: &Rejection) -> Status {
         | Rejection::NodeInUse { .. }
         | Rejection::NodeRemoved(_)
         | Rejection::WrongState(_)
-        | Rejection::FromFuture { .. }
         | Rejection::TooNew { .. }
         | Rejection::WrongSecret(_)
         | Rejection::TokenOver { .. }
@@ -40,39 +35,40 @@ pub(super) fn rejected(rejection: &Rejection) -> Status {
         | Rejection::StillSealed(_)
         | Rejection::AlreadyBootstrapped => Code::FailedPrecondition,
         Rejection::ReleaseMoved { .. } | Rejection::LabelsMoved { .. } | Rejection::KeyRetired(_) => Code::Aborted,
+        Rejection::RequestIdReused => Code::AlreadyExists,
         Rejection::Forgotten => Code::DataLoss,
         Rejection::RangeExhausted => Code::ResourceExhausted,
     };
-    let mut status = Status::new(code, rejection.to_string());
-    if let Rejection::Inadmissible(problems) = rejection {
-        attach(&mut status, problems);
-    }
-    status
+    let reason = match rejection {
+        Rejection::Deleting(_) => "project-deleting",
+        Rejection::ReleaseMoved { .. } => "release-moved",
+        Rejection::TooNew { .. } => "upgrade-needed",
+        Rejection::RequestIdReused => "request-id-reused",
+        Rejection::Forgotten => "request-id-forgotten",
+        _ => "",
+    };
+    errors::with_reason(code, reason, &rejection.to_string())
 }
 
 /// The status for an invalid request field found by a handler.
-pub(super) fn wrong_field(field: &str, message: &str, hint: &str) -> Status {
-    let problem = FieldProblem { field: field.to_owned(), message: message.to_owned(), hint: hint.to_owned() };
-    rejected(&Rejection::Inadmissible(vec![problem]))
+pub(super) fn wrong_field(path: &str, message: &str, hint: &str) -> Status {
+    errors::invalid(vec![errors::problem(path, message, hint)])
 }
 
-fn attach(status: &mut Status, problems: &[FieldProblem]) {
-    let problems = problems.iter().map(|p| v1::FieldProblem {
-        field: p.field.clone(),
-        message: p.message.clone(),
-        hint: p.hint.clone(),
-    });
-    let refusal = v1::Refusal { problems: problems.collect() };
-    status.metadata_mut().insert_bin(TRAILER, MetadataValue::from_bytes(&refusal.encode_to_vec()));
+pub(super) fn missing(path: &str) -> Status {
+    wrong_field(path, "is missing", "")
 }
 
-/// Converts a status into a message, so that one change can fail without ending its stream.
-pub(super) fn to_message(status: &Status) -> v1::Refused {
-    let refusal = status.metadata().get_bin(TRAILER).and_then(|encoded| encoded.to_bytes().ok());
-    v1::Refused {
-        code: status.code() as i32,
-        message: status.message().to_owned(),
-        refusal: refusal.and_then(|encoded| v1::Refusal::decode(encoded).ok()),
+/// Two parts of a request, or the problems of both.
+pub(super) fn both<A, B>(a: Result<A, Status>, b: Result<B, Status>) -> Result<(A, B), Status> {
+    match (a, b) {
+        (Err(a), Err(b)) => {
+            let [first, second] = [&a, &b].map(errors::refusal_of);
+            let (problems, truncated) =
+                ([first.problems, second.problems].concat(), first.truncated || second.truncated);
+            Err(errors::typed(a.code(), a.message(), v1::Refusal { problems, truncated, reason: first.reason }))
+        }
+        (a, b) => Ok((a?, b?)),
     }
 }
 
@@ -84,7 +80,7 @@ pub(super) fn not_proposed(error: &ProposeError) -> Status {
     let code = match error {
         ProposeError::NotLeader { .. } | ProposeError::Stopped => Code::Unavailable,
         ProposeError::Unknown { .. } => Code::DeadlineExceeded,
-        ProposeError::TooLarge { .. } => Code::ResourceExhausted,
+        ProposeError::TooLarge { .. } => return errors::too_large(&error.to_string()),
         ProposeError::Forbidden { is_known: true, .. } => Code::PermissionDenied,
         ProposeError::Forbidden { is_known: false, .. } => Code::Unauthenticated,
     };

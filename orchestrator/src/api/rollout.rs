@@ -11,6 +11,7 @@ use tonic::Status;
 
 use super::Api;
 use super::changes::{applied, invalid};
+use super::refusal::{both, missing};
 use crate::access::CallContext;
 use crate::engine::explain::rollout::slots;
 use crate::engine::model::{Origin, Project, Release, Rollout, Service};
@@ -25,13 +26,13 @@ impl Api {
         call: &CallContext,
         request: v1::SteerRolloutRequest,
     ) -> Result<v1::ApplyProjectResponse, Status> {
-        let service: ServiceKey = required("service", request.service.clone()).map_err(invalid)?;
         let how = match request.action() {
-            v1::RolloutAction::Pause => Steer::Pause,
-            v1::RolloutAction::Resume => Steer::Resume,
-            v1::RolloutAction::Undo => Steer::Undo { to: request.to_release },
-            v1::RolloutAction::Unspecified => return Err(Status::invalid_argument("action: missing")),
+            v1::RolloutAction::Pause => Ok(Steer::Pause),
+            v1::RolloutAction::Resume => Ok(Steer::Resume),
+            v1::RolloutAction::Undo => Ok(Steer::Undo { to: request.to_release }),
+            v1::RolloutAction::Unspecified => Err(missing("action")),
         };
+        let (service, how): (ServiceKey, _) = both(required("service", request.service).map_err(invalid), how)?;
         let project = service.project.clone();
         let outcome = self.change(call, request.request, Command::SteerRollout { service, how }).await?;
         let Outcome::Done { revision, changed } = outcome else { return applied(outcome) };

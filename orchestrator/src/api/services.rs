@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use tonic::{Request, Response, Status};
 
 use super::changes::{applied, changed, invalid};
+use super::refusal::{both, missing};
 use super::{Answer, Api};
-use crate::access::{Caller, admit_change};
+use crate::access::admit_change;
 use crate::engine::Command;
 use crate::engine::model::{LifecycleAction, RunOptions};
 
@@ -25,20 +26,24 @@ impl Services for Api {
     async fn change_lifecycle(&self, request: Request<v1::ChangeLifecycleRequest>) -> Answer<v1::ApplyProjectResponse> {
         let (call, request) = admit_change(request)?;
         let action = match request.action() {
-            v1::LifecycleAction::Stop => LifecycleAction::Stop,
-            v1::LifecycleAction::Start => LifecycleAction::Start,
-            v1::LifecycleAction::Restart => LifecycleAction::Restart,
-            v1::LifecycleAction::Unspecified => return Err(Status::invalid_argument("action: missing")),
+            v1::LifecycleAction::Stop => Ok(LifecycleAction::Stop),
+            v1::LifecycleAction::Start => Ok(LifecycleAction::Start),
+            v1::LifecycleAction::Restart => Ok(LifecycleAction::Restart),
+            v1::LifecycleAction::Unspecified => Err(missing("action")),
         };
-        let project = parsed("project", &request.project).map_err(invalid)?;
+        let project = parsed("project", &request.project).map_err(invalid);
         let services = request.services.iter().map(|name| parsed("services", name)).collect::<Result<_, _>>();
-        let command = Command::ChangeLifecycle { project, services: services.map_err(invalid)?, action };
+        let ((project, services), action) = both(both(project, services.map_err(invalid)), action)?;
+        let command = Command::ChangeLifecycle { project, services, action };
         applied(self.change(&call, request.request, command).await?).map(Response::new)
     }
 
     async fn run(&self, request: Request<v1::RunRequest>) -> Answer<v1::ChangeResponse> {
         let (call, request) = admit_change(request)?;
         let process = request.process.unwrap_or_default();
+        let target =
+            both(required("service", request.service).map_err(invalid), parsed("name", &request.name).map_err(invalid));
+        let ((service, name), ()) = both(target, super::spec::admit_process(&process))?;
         let options = Box::new(RunOptions {
             command: process.command,
             entrypoint: request.entrypoint.map(|list| list.items),
@@ -50,8 +55,7 @@ impl Services for Api {
             attach: request.attach,
             keep_ms: if request.remove { KEEP_BRIEFLY_MS } else { KEEP_MS },
         });
-        let service = required("service", request.service).map_err(invalid)?;
-        let command = Command::Run { service, name: parsed("name", &request.name).map_err(invalid)?, options };
+        let command = Command::Run { service, name, options };
         changed(&self.change(&call, request.request, command).await?).map(Response::new)
     }
 
@@ -60,7 +64,7 @@ impl Services for Api {
         let key: ServiceKey = required("service", request.service).map_err(invalid)?;
         let spec = self.present().service(&key).map(|service| service.spec.container.clone());
         let spec = spec.ok_or_else(|| Status::not_found(format!("service `{key}` does not exist")))?;
-        let is_viewer = matches!(call.caller(), Caller::Operator { role: OperatorRole::Viewer, .. });
+        let is_viewer = call.caller().role() == Some(OperatorRole::Viewer);
         let (mut entrypoint, mut command) =
             (spec.entrypoint.clone().unwrap_or_default(), spec.command.clone().unwrap_or_default());
         for word in entrypoint.iter_mut().chain(&mut command).filter(|_| is_viewer) {

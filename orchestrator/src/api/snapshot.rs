@@ -26,7 +26,7 @@ pub(super) fn snapshot(
 ) -> Result<v1::Snapshot, Status> {
     let project: Option<ProjectName> = match request.project.as_str() {
         "" => None,
-        name => Some(name.parse().map_err(|e| Status::invalid_argument(format!("project: {e}")))?),
+        name => Some(name.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?),
     };
     let wanted = |name: &ProjectName| project.as_ref().is_none_or(|p| p == name);
     let ledger = FreeCapacity::of(state);

@@ -39,7 +39,7 @@ impl Api {
 
 /// Checks the request, and returns the node to ask and what to tell it.
 fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::CopyVolumeAction), Status> {
-    let project = copy.project.parse().map_err(|e| Status::invalid_argument(format!("project: {e}")))?;
+    let project = copy.project.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?;
     let key = VolumeKey { project, name: copy.name.clone(), node: named(state, &copy.node)? };
     let volume = state.volume(&key).filter(|volume| volume.locked_until.is_some());
     let volume = volume.ok_or_else(|| Status::failed_precondition("the volume does not exist, or is not locked"))?;

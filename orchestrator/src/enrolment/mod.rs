@@ -8,7 +8,7 @@ mod offer;
 
 use proto::id::{NodeId, ServerId};
 use proto::identity::{CertificateName, Subject};
-use proto::peer::proves_enrolment;
+use proto::peer::{KEY_NOT_PROVED, proves_enrolment};
 use proto::v1;
 use proto::v1::enrolment_server::Enrolment;
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status};
 use crate::access::{CallContext, Caller};
 use crate::engine::command::Enrolling;
 use crate::engine::model::Asker;
+use crate::engine::state::P256_KEYS;
 use crate::engine::{Command, Outcome, Rejection, State};
 use crate::pki::certificates::{AuthorityWatch, ends};
 use crate::pki::sealer::Sealer;
@@ -101,8 +102,11 @@ impl EnrolmentService {
         let cluster = state.cluster().ok_or_else(|| Status::unavailable("there is no cluster yet"))?;
         let proved =
             proves_enrolment(&request.public_key, &request.proof, cluster, request.token, &request.kind, &request.node);
-        if request.public_key.len() != KEY_BYTES || !proved {
-            return Err(Status::permission_denied("the caller did not prove that it holds the private key"));
+        let may_be_p256 = who == Enrolling::Operator && state.version() >= P256_KEYS;
+        if !proved || (request.public_key.len() != KEY_BYTES && !may_be_p256) {
+            return Err(Status::permission_denied(format!(
+                "{KEY_NOT_PROVED} that it holds a private key of a supported kind"
+            )));
         }
         let token = state.token(request.token).ok_or_else(|| refused(&Rejection::NoToken(request.token)))?;
         if !proto::digest::same(token.hash.as_bytes(), hash.as_bytes()) {
@@ -148,7 +152,7 @@ impl Enrolment for EnrolmentService {
         let subject = match self.raft.propose_by(asker, None, command).await {
             Ok(Applied { outcome: Outcome::Enrolled { subject, .. }, .. }) => subject,
             Ok(Applied { outcome: Outcome::Rejected(rejection), .. }) => return Err(refused(&rejection)),
-            Ok(Applied { outcome, .. }) => return Err(Status::internal(format!("unexpected outcome {outcome:?}"))),
+            Ok(Applied { outcome, .. }) => return Err(crate::errors::unexpected(&outcome)),
             Err(error @ ProposeError::NotLeader { .. }) => return Err(crate::forward::not_leading(&error)),
             Err(error) => return Err(Status::unavailable(error.to_string())),
         };

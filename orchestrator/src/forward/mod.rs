@@ -323,7 +323,7 @@ mod tests {
                 let mut request = Request::new(Body::empty());
                 *request.uri_mut() = path.parse().expect("a path");
                 let (address, certificate) = (([192, 0, 2, 7], 40_001).into(), Some(certificate.clone()));
-                request.extensions_mut().insert(Arc::new(TlsPeer { address, certificate }));
+                request.extensions_mut().insert(Arc::new(TlsPeer::new(address, certificate)));
                 let answer = tokio::spawn(door.call(request));
                 tokio::time::sleep(LEADER_WITHIN / 2).await;
                 states.send_replace(later);

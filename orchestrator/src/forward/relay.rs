@@ -110,7 +110,7 @@ async fn whole(mut body: Body, max: usize) -> Result<(Bytes, Option<HeaderMap>),
     while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
         match frame?.into_data() {
             Ok(data) if bytes.len() + data.len() > max => {
-                return Err(Status::resource_exhausted(format!("a message may have at most {max} bytes")));
+                return Err(crate::errors::too_large(&format!("a message may have at most {max} bytes")));
             }
             Ok(data) => bytes.extend_from_slice(&data),
             Err(other) => trailers = other.into_trailers().ok(),

@@ -173,7 +173,7 @@ async fn greet(
         return None;
     }
     let _ = sockopt::set_socket_linger(socket, None);
-    Some(Conn::new(stream, TlsPeer { address, certificate }, slot, ended))
+    Some(Conn::new(stream, TlsPeer::new(address, certificate), slot, ended))
 }
 
 /// Drains the socket so that the peer can read the TLS alert; closing with unread data would send RST instead.

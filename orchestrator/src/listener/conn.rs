@@ -5,7 +5,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,11 +20,13 @@ use super::guard::Ticket;
 /// An anonymous peer's activity is recorded at most this many times per idle timeout, so most reads take no lock.
 const HEARD_PART: u32 = 8;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct TlsPeer {
     pub address: SocketAddr,
     /// The verified leaf certificate in DER; `None` for an anonymous peer.
     pub certificate: Option<Vec<u8>>,
+    /// Where the connection counts as anonymous, until `promote`.
+    anonymous: Mutex<Option<(Arc<ConnectionTable>, Ticket)>>,
 }
 
 /// A connection's entry in the `ConnectionTable`, released on drop.
@@ -42,6 +44,22 @@ pub struct Conn {
     ended: Option<CloseSignal>,
     noted: Option<Instant>,
     slot: ConnectionSlot,
+}
+
+// === impl TlsPeer ===
+
+impl TlsPeer {
+    pub fn new(address: SocketAddr, certificate: Option<Vec<u8>>) -> TlsPeer {
+        TlsPeer { address, certificate, anonymous: Mutex::default() }
+    }
+
+    /// The peer has shown a valid token: its connection now counts like one with a certificate, and may be idle.
+    pub fn promote(&self) {
+        let anonymous = self.anonymous.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some((table, ticket)) = anonymous {
+            table.greet(ticket, true);
+        }
+    }
 }
 
 // === impl ConnectionSlot ===
@@ -71,12 +89,19 @@ impl Drop for ConnectionSlot {
 impl Conn {
     pub(super) fn new(stream: TlsStream<TcpStream>, peer: TlsPeer, slot: ConnectionSlot, ended: CloseSignal) -> Conn {
         let noted = peer.certificate.is_none().then(Instant::now);
+        let peer = TlsPeer { anonymous: Mutex::new(noted.map(|_| (slot.table.clone(), slot.ticket))), ..peer };
         Conn { stream, peer: Arc::new(peer), ended: Some(ended), noted, slot }
     }
 
     #[must_use]
     pub fn peer(&self) -> &Arc<TlsPeer> {
         &self.peer
+    }
+
+    /// Whether the handshake agreed on HTTP/2.
+    #[must_use]
+    pub fn is_http2(&self) -> bool {
+        self.stream.get_ref().1.alpn_protocol() == Some(b"h2")
     }
 
     /// Returns an error once the guard has evicted this connection.

@@ -11,7 +11,7 @@
 //! # Guarantees
 //!
 //! - Handshakes are limited in duration and number, in total and per address. Authenticated peers have a reserve.
-//! - Strangers (peers without a certificate) are limited in total and per address, and closed when idle.
+//! - Strangers (no certificate, and no token yet) are limited in total and per address, and closed when idle.
 //! - Each new socket uses the current TLS configuration, so certificates rotate without a restart. TLS 1.3 only.
 //! - When file descriptors run out, pending handshakes and idle anonymous peers are closed, and accepting continues.
 //!
@@ -109,5 +109,20 @@ impl Listener {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         tokio::spawn(accept::run(self.socket, self.tls, self.table, self.stop, sender));
         ReceiverStream::new(receiver).map(Ok)
+    }
+
+    /// Like `into_incoming`, as two streams: the connections that agreed on HTTP/2, and the others.
+    pub fn into_incoming_by_protocol(self) -> [impl Stream<Item = io::Result<Conn>> + Send; 2] {
+        let ((to_http2, http2), (to_others, others)) = (mpsc::channel(1), mpsc::channel(1));
+        let mut incoming = Box::pin(self.into_incoming());
+        tokio::spawn(async move {
+            while let Some(Ok(conn)) = incoming.next().await {
+                let sender = if conn.is_http2() { &to_http2 } else { &to_others };
+                if sender.send(Ok(conn)).await.is_err() {
+                    return;
+                }
+            }
+        });
+        [http2, others].map(ReceiverStream::new)
     }
 }

@@ -4,12 +4,12 @@
 
 use proto::id::{BlobDigest, ClusterId};
 use proto::identity::{CertificateName, Subject, server_name};
-use proto::peer::PrivateKey;
+use proto::peer::{P256_PUBLIC_BYTES, PrivateKey};
 use proto::revision::Wall;
 use proto::spec::BlobKind;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ED25519, PublicKeyData, SanType, SignatureAlgorithm,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PublicKeyData, SanType, SignatureAlgorithm,
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -55,14 +55,14 @@ impl std::fmt::Debug for Authority {
 }
 
 /// A bare public key, as rcgen takes it.
-struct Ed25519<'a>(&'a [u8]);
+struct PublicKey<'a>(&'a [u8]);
 
-impl PublicKeyData for Ed25519<'_> {
+impl PublicKeyData for PublicKey<'_> {
     fn der_bytes(&self) -> &[u8] {
         self.0
     }
     fn algorithm(&self) -> &'static SignatureAlgorithm {
-        &PKCS_ED25519
+        if self.0.len() == P256_PUBLIC_BYTES { &PKCS_ECDSA_P256_SHA256 } else { &PKCS_ED25519 }
     }
 }
 
@@ -71,7 +71,7 @@ impl PublicKeyData for Ed25519<'_> {
 impl Authority {
     /// Creates a new CA in the form stored in the Raft log, with its key encrypted.
     pub fn found(cluster: ClusterId, now: Wall, sealer: &Sealer) -> Result<model::Authority, AuthorityError> {
-        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = own_params(cluster, now).self_signed(&key)?.der().to_vec();
         let label = label(&certificate);
         let key = sealer.seal(None, BlobKind::Secret, &label, key.serialized_der())?;
@@ -82,7 +82,8 @@ impl Authority {
     pub fn open(kept: &model::Authority, cluster: ClusterId, sealer: &Sealer) -> Result<Authority, AuthorityError> {
         let pkcs8 = sealer.open_sealed(&label(&kept.certificate), &kept.key)?;
         let der = PrivateKeyDer::try_from(pkcs8.as_slice()).map_err(|e| AuthorityError::Tls(e.to_owned()))?;
-        let key = KeyPair::from_der_and_sign_algo(&der, &PKCS_ED25519)?;
+        // P-256, or Ed25519 in a cluster that the first release founded.
+        let key = KeyPair::try_from(&der)?;
         // Signing needs only the CA's name and key, so the validity dates do not matter here.
         let issuer = Issuer::new(own_params(cluster, Wall(0)), key);
         Ok(Authority { certificate: kept.certificate.clone(), issuer, cluster })
@@ -105,19 +106,30 @@ impl Authority {
 
     /// A certificate for a public key, DER.
     pub fn issue(&self, name: &CertificateName, key: &[u8], now: Wall) -> Result<Vec<u8>, AuthorityError> {
-        let mut params = CertificateParams::default();
+        self.issue_for_hosts(name, &[], key, now)
+    }
+
+    /// The same, also valid for these DNS names and IP addresses.
+    pub fn issue_for_hosts(
+        &self,
+        name: &CertificateName,
+        hosts: &[String],
+        key: &[u8],
+        now: Wall,
+    ) -> Result<Vec<u8>, AuthorityError> {
+        let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name = named(&name.subject.to_string());
         params.not_before = at(now) - Duration::from_secs(BACKDATED_S);
         params.not_after = at(name.until);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        params.subject_alt_names = vec![SanType::URI(name.to_string().try_into()?)];
+        params.subject_alt_names.push(SanType::URI(name.to_string().try_into()?));
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if matches!(name.subject, Subject::Server(_)) {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
             params.subject_alt_names.push(SanType::DnsName(server_name(self.cluster).try_into()?));
         }
-        Ok(params.signed_by(&Ed25519(key), &self.issuer)?.der().to_vec())
+        Ok(params.signed_by(&PublicKey(key), &self.issuer)?.der().to_vec())
     }
 }
 
@@ -128,7 +140,7 @@ pub fn server_config(own: &PeerIdentity) -> Result<ServerConfig, AuthorityError>
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(own.authority.clone())).map_err(|e| tls(&e))?;
-    // Clients need no certificate to enrol; `access` denies them every other call.
+    // Clients need no certificate to enrol or to show a token; `access` decides.
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
         .allow_unauthenticated()
         .build()
@@ -141,7 +153,7 @@ pub fn server_config(own: &PeerIdentity) -> Result<ServerConfig, AuthorityError>
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, PrivateKeyDer::Pkcs8(key.for_tls()))
         .map_err(|e| tls(&e))?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     // Disable session resumption, which would skip verifying the client certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

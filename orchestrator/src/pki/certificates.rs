@@ -125,6 +125,8 @@ pub struct CertificateRenewal {
     pub raft: RaftHandle,
     pub clock: Arc<dyn Clock>,
     pub life: Duration,
+    /// The names and addresses under which clients reach this server.
+    pub hosts: Vec<String>,
     /// Outgoing connections to other servers, which also present the certificate.
     pub peers: Arc<Peers>,
 }
@@ -141,10 +143,14 @@ impl CertificateRenewal {
     ) -> Result<watch::Receiver<Arc<ServerConfig>>, AuthorityError> {
         let is_given = given.is_some();
         let first = match given {
-            Some(given) => given,
-            None => self.fresh().await?,
+            Some(given) => {
+                let config = server_config(&given)?;
+                self.peers.show(given)?;
+                config
+            }
+            None => self.renew().await?,
         };
-        let (sender, receiver) = watch::channel(Arc::new(self.shown(first)?));
+        let (sender, receiver) = watch::channel(Arc::new(first));
         tokio::spawn(async move {
             // Replace the certificate from enrolment as soon as possible: its expiry is not known here.
             let mut pause = if is_given { Duration::ZERO } else { renewal(self.life) };
@@ -155,10 +161,10 @@ impl CertificateRenewal {
                     () = sender.closed() => return,
                 }
                 let renewed = tokio::select! {
-                    renewed = self.fresh() => renewed,
+                    renewed = self.renew() => renewed,
                     () = stop.cancelled() => return,
                 };
-                match renewed.and_then(|identity| self.shown(identity)) {
+                match renewed {
                     Ok(config) => drop(sender.send_replace(Arc::new(config))),
                     Err(error) => tracing::error!(%error, "cannot renew this server's certificate"),
                 }
@@ -168,13 +174,14 @@ impl CertificateRenewal {
         Ok(receiver)
     }
 
-    fn shown(&self, identity: PeerIdentity) -> Result<ServerConfig, AuthorityError> {
-        let config = server_config(&identity)?;
-        self.peers.show(identity)?;
-        Ok(config)
+    /// Issues two certificates: Ed25519 for calling other servers, the only kind that the first release reads, and
+    /// P-256 for the listeners, which every TLS library accepts.
+    async fn renew(&self) -> Result<ServerConfig, AuthorityError> {
+        self.peers.show(self.certify(PrivateKey::generate()?, &[]).await?)?;
+        server_config(&self.certify(PrivateKey::generate_p256()?, &self.hosts).await?)
     }
 
-    async fn fresh(&self) -> Result<PeerIdentity, AuthorityError> {
+    async fn certify(&self, key: PrivateKey, hosts: &[String]) -> Result<PeerIdentity, AuthorityError> {
         let unknown = || AuthorityError::Tls("there is no cluster yet".to_owned());
         let authority = self.authority.wait().await.ok_or_else(unknown)?;
         let state = self.raft.state().borrow().clone();
@@ -182,11 +189,10 @@ impl CertificateRenewal {
         let now = self.clock.wall();
         let subject = Subject::Server(self.raft.id());
         let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
-        let key = PrivateKey::generate()?;
         Ok(PeerIdentity {
             cluster,
             authority: authority.certificate().to_vec(),
-            certificate: authority.issue(&name, &key.public(), now)?,
+            certificate: authority.issue_for_hosts(&name, hosts, &key.public(), now)?,
             key: Zeroizing::new(key.pkcs8().to_vec()),
         })
     }

@@ -5,11 +5,16 @@ use rustls::pki_types::CertificateDer;
 
 /// SubjectPublicKeyInfo of an Ed25519 key, up to its 32 bytes (RFC 8410).
 const ED25519_SPKI: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
+/// The same of a P-256 key, up to its 65 bytes (RFC 5480).
+const P256_SPKI: [u8; 26] = [
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
+    0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerCert {
     pub name: CertificateName,
-    /// The Ed25519 public key, 32 bytes.
+    /// The public key, Ed25519 or P-256.
     pub key: Vec<u8>,
 }
 
@@ -23,8 +28,8 @@ pub fn read(leaf: &[u8]) -> Option<PeerCert> {
         return None;
     }
     let spki = certificate.subject_public_key_info();
-    let key = spki.strip_prefix(&ED25519_SPKI)?;
-    (key.len() == 32).then(|| PeerCert { name, key: key.to_vec() })
+    let key = spki.strip_prefix(&ED25519_SPKI).or_else(|| spki.strip_prefix(&P256_SPKI))?;
+    Some(PeerCert { name, key: key.to_vec() })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! Operators and agents have ports of their own, so that the load of one does not delay the other.
 
+use futures_util::{Stream, StreamExt};
 use proto::limits::{MESSAGE_MAX_BYTES, PEER_MESSAGE_MAX_BYTES};
 use proto::v1::agent_streams_server::AgentStreamsServer;
 use proto::v1::agents_server::AgentsServer;
@@ -12,6 +13,8 @@ use proto::v1::servers_server::ServersServer;
 use proto::v1::services_server::ServicesServer;
 use proto::v1::tasks_server::TasksServer;
 use rustls::ServerConfig as TlsConfig;
+use rustls::pki_types::ServerName;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +32,10 @@ use crate::access::Gate;
 use crate::api::Api;
 use crate::dispatcher::Dispatcher;
 use crate::enrolment::EnrolmentService;
+use crate::errors::UniformErrors;
 use crate::forward::Forward;
-use crate::listener::{Limits, Listener, listen};
+use crate::listener::{Conn, Limits, Listener, listen};
+use crate::rest::Rest;
 use crate::servers::ServersDoor;
 
 /// Longest an operator's unary call may take, in seconds. Streams are bounded by keepalive instead.
@@ -45,8 +50,12 @@ const STREAMS_MAX: u32 = 1024;
 const STRANGERS_MESSAGE_MAX_BYTES: usize = 16 * 1024;
 
 /// The protobuf descriptors of all served gRPC services.
-pub(super) const SCHEMAS: [&[u8]; 3] =
-    [proto::v1::DESCRIPTOR, tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET];
+pub(super) const SCHEMAS: [&[u8]; 4] = [
+    proto::v1::DESCRIPTOR,
+    tonic_health::pb::FILE_DESCRIPTOR_SET,
+    tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+    tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+];
 
 /// The two TLS listeners: one for operators, one for agents and servers.
 #[derive(Debug)]
@@ -96,27 +105,39 @@ impl Ports {
     ) -> Vec<JoinHandle<()>> {
         let [operators, agents] = self.listeners;
         let strangers = || EnrolmentServer::new(desk.clone()).max_decoding_message_size(STRANGERS_MESSAGE_MAX_BYTES);
-        let serve = |mut door: Door, routes: Routes, listener: Listener| {
-            let address = listener.local_addr();
-            let served = door
-                .add_routes(routes)
-                .serve_with_incoming_shutdown(listener.into_incoming(), stop.clone().cancelled_owned());
-            tokio::spawn(async move {
-                if let Err(error) = served.await {
-                    tracing::error!(%error, %address, "the TCP listener failed");
-                }
-            })
-        };
-        let timeout = Duration::from_secs(CALL_MAX_S);
+        let (routes, door) = (api_routes(rooms.api.clone()).await.add_service(strangers()), door(gate, &rooms.forward));
+        let for_operators = door.clone().timeout(Duration::from_secs(CALL_MAX_S));
+        // A server for both protocols waits for the client's first bytes, and ctl waits for the server's.
+        let [http2, others] = operators.into_incoming_by_protocol();
         vec![
-            serve(
-                door(gate, &rooms.forward).timeout(timeout),
-                api_routes(rooms.api.clone()).await.add_service(strangers()),
-                operators,
-            ),
-            serve(door(gate, &rooms.forward), cluster_routes(&rooms).add_service(strangers()), agents),
+            serve(for_operators.clone(), routes.clone(), http2, stop),
+            serve(for_operators.accept_http1(true), routes, others, stop),
+            serve(door, cluster_routes(&rooms).add_service(strangers()), agents.into_incoming(), stop),
         ]
     }
+}
+
+fn serve(
+    mut door: Door,
+    routes: Routes,
+    incoming: impl Stream<Item = std::io::Result<Conn>> + Send + 'static,
+    stop: &CancellationToken,
+) -> JoinHandle<()> {
+    let served = door.add_routes(routes).serve_with_incoming_shutdown(incoming.boxed(), stop.clone().cancelled_owned());
+    tokio::spawn(async move {
+        if let Err(error) = served.await {
+            tracing::error!(%error, "a TCP listener failed");
+        }
+    })
+}
+
+/// The names and addresses in the listeners' certificate.
+pub(super) fn hosts(tcp: &Tcp) -> Vec<String> {
+    let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let addresses = [tcp.advertise, tcp.listen].into_iter().filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
+    let names = ["localhost", "127.0.0.1", "::1", &hostname].map(str::to_owned);
+    let all: BTreeSet<String> = addresses.chain(names).chain(tcp.tls_names.clone()).collect();
+    all.into_iter().filter(|host| ServerName::try_from(host.as_str()).is_ok()).collect()
 }
 
 /// The gRPC service implementations and the forwarding layer, shared by all endpoints.
@@ -128,14 +149,16 @@ pub(super) struct Rooms {
     pub(super) forward: Forward,
 }
 
-/// `Gate` is the outer layer, so that only authorized calls are forwarded.
-type Door = Server<Stack<Forward, Stack<Gate, Identity>>>;
+/// From the outside in: REST becomes gRPC, errors get their form, `Gate` authorizes, and only then a call is forwarded.
+type Door = Server<Stack<Forward, Stack<Gate, Stack<UniformErrors, Stack<Rest, Identity>>>>>;
 
 fn door(gate: &Gate, forward: &Forward) -> Door {
     Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(KEEPALIVE_S)))
         .http2_keepalive_timeout(Some(Duration::from_secs(KEEPALIVE_ANSWER_S)))
         .max_concurrent_streams(STREAMS_MAX)
+        .layer(Rest)
+        .layer(UniformErrors)
         .layer(gate.clone())
         .layer(forward.clone())
 }
@@ -143,12 +166,14 @@ fn door(gate: &Gate, forward: &Forward) -> Door {
 async fn api_routes(api: Api) -> Routes {
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter.set_serving::<ControlServer<Api>>().await;
-    let reflection = tonic_reflection::server::Builder::configure()
-        .register_encoded_file_descriptor_set(proto::v1::DESCRIPTOR)
-        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .build_v1()
-        .expect("the schema was compiled into this program");
-    with_api(Routes::new(health).add_service(reflection), api)
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(proto::v1::DESCRIPTOR)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let compiled = "the schema was compiled into this program";
+    let (v1, v1alpha) = (reflection().build_v1().expect(compiled), reflection().build_v1alpha().expect(compiled));
+    with_api(Routes::new(health).add_service(v1).add_service(v1alpha), api)
 }
 
 fn with_api(routes: Routes, api: Api) -> Routes {
@@ -182,6 +207,7 @@ fn agents_routes(dispatcher: Dispatcher) -> Routes {
 pub(super) async fn local_api(rooms: Rooms, gate: Gate, listener: UnixListener, stop: CancellationToken) {
     let served = door(&gate, &rooms.forward)
         .timeout(Duration::from_secs(CALL_MAX_S))
+        .accept_http1(true)
         .add_routes(api_routes(rooms.api).await)
         .serve_with_incoming_shutdown(UnixListenerStream::new(listener), stop.cancelled_owned())
         .await;

@@ -26,7 +26,7 @@ mirror!(ContainerSpec {
     container_name: same,
     user: same,
     working_dir: same,
-    stop_grace_ms: same,
+    stop_grace_ms: number,
     stop_signal: same,
     init: same,
     read_only: same,

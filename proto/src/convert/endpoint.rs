@@ -89,7 +89,7 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             }
             services.insert(key, Arc::new(endpoints));
         }
-        let ranges = from_wire!(message_if "ranges", w.ranges);
+        let ranges = from_wire!(message_if "ranges", w.ranges)?;
         Ok(EndpointTable {
             epoch: Epoch(w.epoch),
             revision: Revision(w.revision),

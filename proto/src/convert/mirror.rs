@@ -1,21 +1,25 @@
 //! `mirror!` generates both protobuf conversions for a struct whose field names match the message's.
 //!
-//! Each field names its conversion: `same`; `word` (an enum), `word_or_default`, `word_if`; `text` (parsed string),
+//! Each field names its conversion: `same`; `number` (always sent; absent is 0); `word` (an enum), `word_or_default`, `word_if`; `text` (parsed string),
 //! `text_if`, `texts`, `set`; `list` and `map` of messages; `message_if` (optional), `message` (required); `part` (optional, omitted when
 //! default); `later` (optional, always sent); `strings`; `port`, `port_or_zero`; `digest`; `hex` (an id); `via(TO,
-//! FROM)` (custom functions). The `_if` forms are for `Option` fields.
+//! FROM)` (custom functions). The `_if` forms are for `Option` fields. Fields after a `;` exist only in the message.
 
 macro_rules! mirror {
-    ($name:ident { $($field:ident: $kind:ident $(($to:path, $from:path))?),+ $(,)? }) => {
+    ($name:ident { $($field:ident: $kind:ident $(($to:path, $from:path))?),+ $(,)? $(; $($wire_only:ident),+)? }) => {
         impl From<&$name> for v1::$name {
             fn from(value: &$name) -> Self {
-                v1::$name { $($field: to_wire!($kind $(($to))? &value.$field)),+ }
+                v1::$name { $($field: to_wire!($kind $(($to))? &value.$field),)+ $($($wire_only: None),+)? }
             }
         }
         impl TryFrom<v1::$name> for $name {
             type Error = ConvertError;
             fn try_from(wire: v1::$name) -> Result<Self, ConvertError> {
-                Ok($name { $($field: from_wire!($kind $(($from))? stringify!($field), wire.$field)),+ })
+                let mut errors = $crate::convert::Errors::default();
+                match ($(errors.keep(from_wire!($kind $(($from))? stringify!($field), wire.$field)),)+) {
+                    ($(Some($field),)+) => Ok($name { $($field),+ }),
+                    _ => Err(errors.into_one()),
+                }
             }
         }
     };
@@ -24,6 +28,9 @@ macro_rules! mirror {
 macro_rules! to_wire {
     (same $v:expr) => {
         Clone::clone($v)
+    };
+    (number $v:expr) => {
+        Some(*$v)
     };
     (word $v:expr) => {
         (*$v).into()
@@ -86,63 +93,66 @@ macro_rules! to_wire {
 
 macro_rules! from_wire {
     (same $name:expr, $w:expr) => {
-        $w
+        Ok($w)
+    };
+    (number $name:expr, $w:expr) => {
+        Ok($w.unwrap_or_default())
     };
     (word $name:expr, $w:expr) => {
-        $crate::convert::enumerated($name, $w)?
+        $crate::convert::enumerated($name, $w)
     };
     (word_or_default $name:expr, $w:expr) => {
-        $crate::convert::number_or_default($name, $w)?
+        $crate::convert::number_or_default($name, $w)
     };
     (word_if $name:expr, $w:expr) => {
-        $w.map(|number| $crate::convert::enumerated($name, number)).transpose()?
+        $w.map(|number| $crate::convert::enumerated($name, number)).transpose()
     };
     (text $name:expr, $w:expr) => {
-        $crate::convert::parsed($name, &$w)?
+        $crate::convert::parsed($name, &$w)
     };
     (text_if $name:expr, $w:expr) => {
-        $w.map(|text| $crate::convert::parsed($name, &text)).transpose()?
+        $w.map(|text| $crate::convert::parsed($name, &text)).transpose()
     };
     (texts $name:expr, $w:expr) => {
-        $crate::convert::parsed_list($name, &$w)?
+        $crate::convert::parsed_list($name, &$w)
     };
     (set $name:expr, $w:expr) => {
-        $w.into_iter().collect()
+        Ok($w.into_iter().collect())
     };
     (list $name:expr, $w:expr) => {
-        $crate::convert::list_from($name, $w)?
+        $crate::convert::list_from($name, $w)
     };
     (map $name:expr, $w:expr) => {
-        $crate::convert::map_from($name, $w)?
+        $crate::convert::map_from($name, $w)
     };
     (message $name:expr, $w:expr) => {
-        $crate::convert::required($name, $w)?
+        $crate::convert::required($name, $w)
     };
     (message_if $name:expr, $w:expr) => {
-        $w.map(|message| $crate::convert::required($name, Some(message))).transpose()?
+        $w.map(|message| $crate::convert::required($name, Some(message))).transpose()
     };
     (later $name:expr, $w:expr) => {
-        $crate::convert::or_default($name, $w)?
+        $crate::convert::or_default($name, $w)
     };
     (part $name:expr, $w:expr) => {
-        $crate::convert::or_default($name, $w)?
+        $crate::convert::or_default($name, $w)
     };
     (strings $name:expr, $w:expr) => {
-        $w.map(|list| list.items)
+        Ok($w.map(|list| list.items))
     };
     (port $name:expr, $w:expr) => {
-        $crate::convert::port($name, $w)?
+        $crate::convert::port($name, $w)
     };
     (port_or_zero $name:expr, $w:expr) => {
-        $crate::convert::port_or_zero($name, $w)?
+        $crate::convert::port_or_zero($name, $w)
     };
     (hex $name:expr, $w:expr) => {
-        $crate::convert::hex_id($name, &$w)?
+        $crate::convert::hex_id($name, &$w)
     };
     (digest $name:expr, $w:expr) => {
-        $crate::convert::blob_digest($name, $w)?
+        $crate::convert::blob_digest($name, $w)
     };
     (via($from:path) $name:expr, $w:expr) => {
-        $from($name, $w)?
+        $from($name, $w)
     };
 }

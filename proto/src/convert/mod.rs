@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
+use crate::chain::shorten;
 use crate::id::{BlobDigest, RequestId, ServiceKey};
+use crate::limits::{ECHO_MAX_BYTES, PROBLEMS_MAX};
 use crate::v1;
 
 /// Generates both protobuf conversions for an enum with matching variant names, including prost's `i32` form.
@@ -64,6 +66,8 @@ pub struct ConvertError {
     /// Path of the field, such as `services.web.ports[0].target`; empty if the whole message is at fault.
     pub field: String,
     pub problem: String,
+    /// The problems that were found after this one.
+    pub more: Vec<ConvertError>,
 }
 
 fn place(field: &str) -> String {
@@ -73,14 +77,46 @@ fn place(field: &str) -> String {
 impl ConvertError {
     /// A problem with the value as a whole.
     pub fn new(problem: impl Display) -> Self {
-        ConvertError { field: String::new(), problem: problem.to_string() }
+        ConvertError { field: String::new(), problem: problem.to_string(), more: Vec::new() }
     }
 
     /// Prefixes the error's path with `outer`, the field name in the enclosing message.
     pub fn under(self, outer: impl Display) -> Self {
+        let outer = shorten(&outer.to_string(), ECHO_MAX_BYTES);
         let dot = if self.field.is_empty() || self.field.starts_with('[') { "" } else { "." };
-        ConvertError { field: format!("{outer}{dot}{}", self.field), problem: self.problem }
+        let more = self.more.into_iter().map(|other| other.under(outer.as_str())).collect();
+        ConvertError { field: format!("{outer}{dot}{}", self.field), problem: self.problem, more }
     }
+
+    /// This problem and the further ones.
+    pub fn all(mut self) -> impl Iterator<Item = ConvertError> {
+        let more = std::mem::take(&mut self.more);
+        std::iter::once(self).chain(more)
+    }
+}
+
+/// Collects the errors of a message's parts.
+#[derive(Default)]
+struct Errors(Vec<ConvertError>);
+
+impl Errors {
+    fn keep<T>(&mut self, part: Result<T, ConvertError>) -> Option<T> {
+        let room = PROBLEMS_MAX - self.0.len();
+        part.map_err(|error| self.0.extend(error.all().take(room))).ok()
+    }
+
+    fn into_one(self) -> ConvertError {
+        let mut all = self.0.into_iter();
+        let first = all.next().unwrap_or_else(|| ConvertError::new("is not valid"));
+        ConvertError { more: all.collect(), ..first }
+    }
+}
+
+/// Like `collect`, but goes on after an error.
+fn collect_all<T, C: FromIterator<T>>(parts: impl Iterator<Item = Result<T, ConvertError>>) -> Result<C, ConvertError> {
+    let mut errors = Errors::default();
+    let whole = parts.filter_map(|part| errors.keep(part)).collect();
+    if errors.0.is_empty() { Ok(whole) } else { Err(errors.into_one()) }
 }
 
 // === to the wire ===
@@ -133,7 +169,7 @@ pub fn enumerated<T: TryFrom<i32, Error = ConvertError>>(field: &str, number: i3
 
 /// Parses a string field, such as a name or an address.
 pub fn parsed<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T, ConvertError> {
-    text.parse().map_err(|e| ConvertError::new(format!("`{text}`: {e}")).under(field))
+    text.parse().map_err(|e| ConvertError::new(format!("`{}`: {e}", shorten(text, ECHO_MAX_BYTES))).under(field))
 }
 
 /// A node, server or cluster id: exactly 16 hexadecimal digits, as ids are printed.
@@ -154,7 +190,7 @@ pub fn blob_digest(field: &str, text: String) -> Result<BlobDigest, ConvertError
 
 fn list_from<W, T: TryFrom<W, Error = ConvertError>>(field: &str, wire: Vec<W>) -> Result<Vec<T>, ConvertError> {
     let convert = |(i, item)| T::try_from(item).map_err(|e: ConvertError| e.under(format!("{field}[{i}]")));
-    wire.into_iter().enumerate().map(convert).collect()
+    collect_all(wire.into_iter().enumerate().map(convert))
 }
 
 fn map_from<K, W, T>(field: &str, wire: BTreeMap<String, W>) -> Result<BTreeMap<K, T>, ConvertError>
@@ -167,11 +203,11 @@ where
         let key = K::try_from(text.clone()).map_err(|e| ConvertError::new(e).under(format!("{field}.{text}")))?;
         Ok((key, value))
     };
-    wire.into_iter().map(convert).collect()
+    collect_all(wire.into_iter().map(convert))
 }
 
 fn parsed_list<T: FromStr<Err: Display>>(field: &str, wire: &[String]) -> Result<Vec<T>, ConvertError> {
-    wire.iter().enumerate().map(|(i, text)| parsed(&format!("{field}[{i}]"), text)).collect()
+    collect_all(wire.iter().enumerate().map(|(i, text)| parsed(&format!("{field}[{i}]"), text)))
 }
 
 fn port(field: &str, number: u32) -> Result<u16, ConvertError> {

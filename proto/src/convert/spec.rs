@@ -47,15 +47,16 @@ mirror!(ServiceSpec {
     failover: part,
     links: via(links_to, links_from),
     connectivity: message_if,
+    ; replica_count
 });
 mirror!(Failover { on_lost: word_if, lost_after_ms: same });
 mirror!(Connectivity { endpoint_mode: word_or_default, networks: map });
 mirror!(NetworkAttachment { name: same, external: same, internal: same, subnet: text_if, ipv4_address: text_if });
 mirror!(UpdateSpec {
-    parallelism: same,
+    parallelism: number,
     delay_ms: same,
     order: word_if,
-    monitor_ms: same,
+    monitor_ms: number,
     on_failure: word,
     max_failures_per_mille: same,
     deadline_ms: same,

@@ -1,6 +1,12 @@
-//! An Ed25519 private key, generated on the host that uses it and never sent anywhere.
+//! A private key, generated on the host that uses it and never sent anywhere.
+//!
+//! Servers and agents identify themselves with Ed25519. P-256 is for keys that other TLS libraries must accept.
 
-use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
+use ring::rand::SystemRandom;
+use ring::signature::{
+    ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair,
+    UnparsedPublicKey, VerificationAlgorithm,
+};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use std::fmt;
 
@@ -8,19 +14,28 @@ use crate::id::ClusterId;
 
 /// Domain separator, so that no other signature can pass as an enrolment proof.
 const PURPOSE: &[u8] = b"wherry enrolment 1";
+/// Bytes of a P-256 public key. An Ed25519 key has 32.
+pub const P256_PUBLIC_BYTES: usize = 65;
+/// How every release begins its refusal of a key or proof. The first release says it of all P-256 keys.
+pub const KEY_NOT_PROVED: &str = "the caller did not prove";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     #[error("the system gives no random bytes, so no key can be made")]
     Random,
-    #[error("these bytes are not an Ed25519 key")]
+    #[error("these bytes are not an Ed25519 or P-256 key")]
     NotAKey,
 }
 
-/// An Ed25519 private key, redacted in `Debug` output.
+/// A private key, redacted in `Debug` output.
 pub struct PrivateKey {
     pkcs8: Vec<u8>,
-    pair: Ed25519KeyPair,
+    pair: Pair,
+}
+
+enum Pair {
+    Ed25519(Ed25519KeyPair),
+    P256(Box<EcdsaKeyPair>),
 }
 
 impl fmt::Debug for PrivateKey {
@@ -38,15 +53,25 @@ impl Drop for PrivateKey {
 // === impl PrivateKey ===
 
 impl PrivateKey {
+    /// A new Ed25519 key.
     pub fn generate() -> Result<PrivateKey, KeyError> {
-        let random = ring::rand::SystemRandom::new();
+        let random = SystemRandom::new();
         let document = Ed25519KeyPair::generate_pkcs8(&random).map_err(|_| KeyError::Random)?;
         PrivateKey::from_pkcs8(document.as_ref())
     }
 
+    pub fn generate_p256() -> Result<PrivateKey, KeyError> {
+        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &SystemRandom::new());
+        PrivateKey::from_pkcs8(document.map_err(|_| KeyError::Random)?.as_ref())
+    }
+
     /// Loads a stored key.
     pub fn from_pkcs8(bytes: &[u8]) -> Result<PrivateKey, KeyError> {
-        let pair = Ed25519KeyPair::from_pkcs8(bytes).map_err(|_| KeyError::NotAKey)?;
+        let p256 = || EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, bytes, &SystemRandom::new());
+        let pair = match Ed25519KeyPair::from_pkcs8(bytes) {
+            Ok(pair) => Pair::Ed25519(pair),
+            Err(_) => Pair::P256(Box::new(p256().map_err(|_| KeyError::NotAKey)?)),
+        };
         Ok(PrivateKey { pkcs8: bytes.to_vec(), pair })
     }
 
@@ -55,9 +80,11 @@ impl PrivateKey {
         &self.pkcs8
     }
 
-    /// The public half, 32 bytes.
     pub fn public(&self) -> Vec<u8> {
-        self.pair.public_key().as_ref().to_vec()
+        match &self.pair {
+            Pair::Ed25519(pair) => pair.public_key().as_ref().to_vec(),
+            Pair::P256(pair) => pair.public_key().as_ref().to_vec(),
+        }
     }
 
     /// The key in rustls' type.
@@ -80,12 +107,19 @@ fn enrolment(cluster: ClusterId, token: u64, kind: &str, node: &str) -> Vec<u8> 
 
 /// Signs the enrolment request to prove possession of the private key.
 pub fn enrolment_proof(key: &PrivateKey, cluster: ClusterId, token: u64, kind: &str, node: &str) -> Vec<u8> {
-    key.pair.sign(&enrolment(cluster, token, kind, node)).as_ref().to_vec()
+    let message = enrolment(cluster, token, kind, node);
+    match &key.pair {
+        Pair::Ed25519(pair) => pair.sign(&message).as_ref().to_vec(),
+        // Fails only without random bytes; the server then refuses the empty proof.
+        Pair::P256(pair) => pair.sign(&SystemRandom::new(), &message).map(|s| s.as_ref().to_vec()).unwrap_or_default(),
+    }
 }
 
 /// Verifies a signature made by `enrolment_proof`.
 pub fn proves_enrolment(public: &[u8], proof: &[u8], cluster: ClusterId, token: u64, kind: &str, node: &str) -> bool {
-    UnparsedPublicKey::new(&ED25519, public).verify(&enrolment(cluster, token, kind, node), proof).is_ok()
+    let algorithm: &dyn VerificationAlgorithm =
+        if public.len() == P256_PUBLIC_BYTES { &ECDSA_P256_SHA256_ASN1 } else { &ED25519 };
+    UnparsedPublicKey::new(algorithm, public).verify(&enrolment(cluster, token, kind, node), proof).is_ok()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! One file per figure. Never asserts a bound: it prints rows for docs/measured.md with both raw numbers. What a part
 //! needs and does not find is said, and the part is left out loudly.
 
+pub mod api;
 pub mod doors;
 pub mod engine;
 pub mod idle;

@@ -204,8 +204,12 @@ impl Writes for Projects {
         }
         let request = Some(v1::RequestId { client: self.client, sequence: self.sequence });
         let expected_release = Some(self.release).filter(|release| *release > 0);
-        let asked =
-            v1::ApplyProjectRequest { request, project: Some(self.project.clone()), expected_release, prune: false };
+        let asked = v1::ApplyProjectRequest {
+            request,
+            project: Some(self.project.clone()),
+            expected_release,
+            ..Default::default()
+        };
         let answer = self.door.apply_project(asked).await?.into_inner();
         ensure!(answer.release > self.release, "release {} follows {}", answer.release, self.release);
         self.release = answer.release;

@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use tests::bench::report::Report;
-use tests::bench::{doors, engine, idle, log, names, network, replicas, restart, writes};
+use tests::bench::{api, doors, engine, idle, log, names, network, replicas, restart, writes};
 
 /// What loads a server shares its processors, and is to cost little.
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PARTS: [&str; 9] = ["engine", "log", "doors", "writes", "restart", "replicas", "names", "network", "idle"];
-const USAGE: &str = "bench [PART...] [--idle-minutes N], PART one of engine log doors writes restart replicas names network idle; all without one";
+const PARTS: [&str; 10] =
+    ["api", "engine", "log", "doors", "writes", "restart", "replicas", "names", "network", "idle"];
+const USAGE: &str = "bench [PART...] [--idle-minutes N], PART one of api engine log doors writes restart replicas names network idle; all without one";
 
 fn main() -> ExitCode {
     // The other processes of the part `doors`.
@@ -83,6 +84,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<(Vec<String>, u64), 
 
 fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> {
     match part {
+        "api" => return api::run(report),
         "engine" => engine::run(report),
         "doors" => return doors::run(report),
         "log" => return log::run(report, &directory()),

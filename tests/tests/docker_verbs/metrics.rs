@@ -11,11 +11,8 @@ const IN_USE: [&str; 2] = [
 
 pub fn need_a_token_and_have_the_names_in_use(laptop: &Laptop) {
     let made = laptop.sh("ctl token create program --ca-file ca.pem | tee program").expect(0);
-    let name = made.err.rsplit(' ').next().expect("the server's name");
     let get = |token: &str, path: &str| {
-        format!(
-            "curl -fsS --cacert ca.pem --resolve {name}:7420:10.88.0.1 -H 'Authorization: Bearer {token}' https://{name}:7420{path}"
-        )
+        format!("curl -fsS --cacert ca.pem -H 'Authorization: Bearer {token}' https://10.88.0.1:7420{path}")
     };
     let targets: Vec<Value> = serde_json::from_str(&laptop.ok(&get(&made.out, "/metrics/targets"))).expect("JSON");
     assert_eq!(targets.len(), 4, "a server, two nodes and the cluster");

@@ -219,7 +219,7 @@ fn ssh(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, PathBuf> {
 fn tags(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
     let mut tags = Vec::new();
     for (text, at) in cx.text_list(field).unwrap_or_default() {
-        if images::is_image(&text) {
+        if proto::syntax::is_image(&text) {
             tags.push(text);
         } else {
             let message = format!("`{}`: `{}` is not the name of an image", field.path, shorten(&text));

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::limits::MEMORY_MIN_BYTES;
 use proto::limits::REPLICAS_MAX;
 use proto::spec::{DeviceRequest, EndpointMode, Limits, PlacementSpec, Reservations, RestartPolicy, ServiceMode};
 
@@ -12,9 +13,6 @@ use super::super::words;
 use super::context::{Context, Field, Fields};
 use super::update::{self, Updates};
 use super::{devices, keys, placement, restart};
-
-/// Docker refuses a container with less memory.
-pub const MEMORY_MIN_BYTES: u64 = 6 << 20;
 
 /// The parsed `deploy` and `scale` keys.
 #[derive(Debug, Default)]

@@ -40,7 +40,7 @@ pub fn environment(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> (BTreeMap<Str
 fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
     let mut variables = Written::new();
     for (name, value, at) in cx.pairs(field) {
-        if name.is_empty() || name.contains(['=', '\0']) {
+        if !proto::syntax::is_variable(&name) {
             cx.problem(at, format!("`{}`: `{}` is not the name of a variable", field.path, shorten(&name)), "");
             continue;
         }

@@ -1,15 +1,13 @@
 //! `healthcheck`, and `x-wherry.health` for HTTP, TCP and gRPC checks, which Compose lacks. Called by `service`.
 
+use proto::limits::{
+    HEALTH_INTERVAL_DEFAULT_MS, HEALTH_RETRIES_DEFAULT, HEALTH_START_INTERVAL_DEFAULT_MS, HEALTH_TIMEOUT_DEFAULT_MS,
+};
 use proto::spec::{HealthCheck, HealthSpec, Probe};
 
 use super::super::tree::{Value, shorten};
 use super::context::{Context, Field, Fields};
 
-const INTERVAL_DEFAULT_MS: u64 = 30_000;
-const TIMEOUT_DEFAULT_MS: u64 = 30_000;
-const RETRIES_DEFAULT: u32 = 3;
-/// Shorter than Docker's 5 s, so that readiness is detected quickly.
-const START_INTERVAL_DEFAULT_MS: u64 = 1_000;
 const TIMES: [&str; 5] = ["interval", "timeout", "retries", "start_period", "start_interval"];
 const FORMS: &str = "write [\"CMD\", program, ...], [\"CMD-SHELL\", command] or [\"NONE\"]";
 
@@ -150,11 +148,11 @@ fn check(cx: &mut Context<'_>, keys: &mut Fields<'_>, probe: Probe) -> HealthChe
         let written: Option<u64> = keys.take(key).and_then(|f| cx.duration_ms(&f));
         written.filter(|ms| *ms > 0).unwrap_or(default)
     };
-    let interval_ms = time("interval", INTERVAL_DEFAULT_MS);
-    let timeout_ms = time("timeout", TIMEOUT_DEFAULT_MS);
+    let interval_ms = time("interval", HEALTH_INTERVAL_DEFAULT_MS);
+    let timeout_ms = time("timeout", HEALTH_TIMEOUT_DEFAULT_MS);
     let start_period_ms = time("start_period", 0);
-    let start_interval_ms = time("start_interval", START_INTERVAL_DEFAULT_MS);
+    let start_interval_ms = time("start_interval", HEALTH_START_INTERVAL_DEFAULT_MS);
     let retries = keys.take("retries").and_then(|f| cx.whole(&f, 0, 1000)).and_then(|n| u32::try_from(n).ok());
-    let retries = retries.filter(|n| *n > 0).unwrap_or(RETRIES_DEFAULT);
+    let retries = retries.filter(|n| *n > 0).unwrap_or(HEALTH_RETRIES_DEFAULT);
     HealthCheck { probe, interval_ms, timeout_ms, retries, start_period_ms, start_interval_ms }
 }

@@ -4,6 +4,7 @@
 
 use proto::id::ServiceName;
 use proto::spec::PullPolicy;
+use proto::syntax::is_image;
 
 use super::super::tree::shorten;
 use super::super::words;
@@ -34,12 +35,6 @@ pub fn image<'a>(
     }
     let made = || declared.project.map(|project| format!("{project}-{}", name.in_dns())).unwrap_or_default();
     (written.unwrap_or_else(made), build_field)
-}
-
-/// A rough syntax check of an image reference.
-pub fn is_image(text: &str) -> bool {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
-    text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(allowed)
 }
 
 /// Parses `pull_policy`. Time-based policies such as `daily` are treated as `always`.

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use proto::spec::{Isolation, Namespace};
+use proto::syntax::CAPABILITIES;
 
 use super::super::ReadError;
 use super::super::project::host_path;
@@ -14,52 +15,6 @@ use super::devices::{self, is_permissions};
 
 /// Size limit of a seccomp profile. Docker's default profile has about 12 kB.
 const PROFILE_MAX_BYTES: usize = 64 << 10;
-
-/// The kernel's capabilities, without `CAP_`.
-const CAPABILITIES: [&str; 42] = [
-    "ALL",
-    "AUDIT_CONTROL",
-    "AUDIT_READ",
-    "AUDIT_WRITE",
-    "BLOCK_SUSPEND",
-    "BPF",
-    "CHECKPOINT_RESTORE",
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "DAC_READ_SEARCH",
-    "FOWNER",
-    "FSETID",
-    "IPC_LOCK",
-    "IPC_OWNER",
-    "KILL",
-    "LEASE",
-    "LINUX_IMMUTABLE",
-    "MAC_ADMIN",
-    "MAC_OVERRIDE",
-    "MKNOD",
-    "NET_ADMIN",
-    "NET_BIND_SERVICE",
-    "NET_BROADCAST",
-    "NET_RAW",
-    "PERFMON",
-    "SETFCAP",
-    "SETGID",
-    "SETPCAP",
-    "SETUID",
-    "SYSLOG",
-    "SYS_ADMIN",
-    "SYS_BOOT",
-    "SYS_CHROOT",
-    "SYS_MODULE",
-    "SYS_NICE",
-    "SYS_PACCT",
-    "SYS_PTRACE",
-    "SYS_RAWIO",
-    "SYS_RESOURCE",
-    "SYS_TIME",
-    "SYS_TTY_CONFIG",
-    "WAKE_ALARM",
-];
 
 pub fn isolation(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Isolation {
     let (by_path, mut device_requests) = keys.take("devices").map(|f| devices::devices(cx, &f)).unwrap_or_default();

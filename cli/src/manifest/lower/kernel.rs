@@ -4,31 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use proto::limits::MEMORY_MIN_BYTES;
 use proto::spec::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
+use proto::syntax::ULIMITS;
 
 use super::super::tree::{Value, shorten};
 use super::super::words;
 use super::context::{Context, Field, Fields};
-use super::deploy::{self, Deploy, MEMORY_MIN_BYTES};
-
-/// The ulimit names that Docker accepts.
-const ULIMITS: [&str; 15] = [
-    "core",
-    "cpu",
-    "data",
-    "fsize",
-    "locks",
-    "memlock",
-    "msgqueue",
-    "nice",
-    "nofile",
-    "nproc",
-    "rss",
-    "rtprio",
-    "rttime",
-    "sigpending",
-    "stack",
-];
+use super::deploy::{self, Deploy};
 
 /// Parses the kernel resource keys. Shorthands for `deploy.resources`, such as `cpus`, are stored in `deploy`.
 pub fn kernel(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) -> Kernel {

@@ -39,6 +39,7 @@ use proto::build::BuildSpec;
 use proto::id::{ProjectName, ServiceName};
 use proto::limits::SERVICES_PER_PROJECT_MAX;
 use proto::spec::{BlobKind, ProjectSpec};
+use proto::syntax::is_docker_name;
 
 use super::Blob;
 use super::tree::{Mark, Node, Value, shorten};
@@ -168,10 +169,4 @@ fn check_key(cx: &mut Context<'_>, what: &str, name: &str, at: Mark) -> bool {
         cx.problem(at, message, "");
     }
     is_good
-}
-
-/// Whether Docker accepts `name` for a container or volume.
-fn is_docker_name(name: &str) -> bool {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    name.len() <= 128 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(allowed)
 }

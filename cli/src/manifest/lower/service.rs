@@ -7,6 +7,7 @@ use std::sync::Arc;
 use proto::id::ServiceName;
 use proto::limits::{DRAIN_DEFAULT_MS, STOP_GRACE_DEFAULT_MS};
 use proto::spec::{Connectivity, ContainerSpec, ServiceSpec};
+use proto::syntax::is_signal;
 
 use super::super::tree::{Mark, Node, Value};
 use super::super::words::is_host_name;
@@ -166,10 +167,4 @@ fn container(cx: &mut Context<'_>, keys: &mut Fields<'_>, image: String, declare
         hooks: hooks::hooks(cx, keys),
         ..ContainerSpec::default()
     }
-}
-
-fn is_signal(text: &str) -> bool {
-    let is_number = text.parse::<u8>().is_ok_and(|n| (1..=64).contains(&n));
-    let name = text.strip_prefix("SIG").unwrap_or(text);
-    is_number || (!name.is_empty() && name.chars().all(|c| c.is_ascii_uppercase() || "12+-".contains(c)))
 }

@@ -44,8 +44,16 @@ pub enum Grant {
     Agent,
     /// Act as the agent of this one node. Issued to an agent that connected over a server's unix socket.
     Node(NodeId),
-    /// Read the metrics. No identity has it: the token itself is shown with each request.
-    Program { name: OperatorName },
+    /// No identity has it: the token itself is shown with each request.
+    Program {
+        name: OperatorName,
+        /// `None`: it only reads the metrics.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        role: Option<OperatorRole>,
+        /// Only this project; `None`: all.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        project: Option<ProjectName>,
+    },
     /// Be a member of the control plane.
     Server,
     Operator {
@@ -62,7 +70,7 @@ pub enum Grant {
 #[serde(deny_unknown_fields)]
 pub struct Identity {
     pub subject: Subject,
-    /// The 32-byte public key. A certificate with this subject but another key is rejected.
+    /// The public key. A certificate with this subject but another key is rejected.
     #[serde(with = "as_bytes")]
     pub key: Vec<u8>,
     pub grant: Grant,

@@ -8,6 +8,7 @@ pub mod apply;
 mod audit;
 mod clients;
 pub mod invariant;
+mod requests;
 mod sealing;
 mod stored;
 pub(crate) mod versions;
@@ -30,8 +31,8 @@ use super::outcome::Outcome;
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 pub use versions::{
-    FAILOVER, FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, PRESENT_WALL, SLOT_VOLUMES, STATE_VERSION,
-    WIREGUARD,
+    FAILOVER, FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL, SLOT_VOLUMES,
+    STATE_VERSION, WIREGUARD,
 };
 use versions::{FIRST_VERSION, KILLS, RESERVATIONS, SLOW_STARTS};
 
@@ -319,6 +320,7 @@ impl State {
     pub fn knows_the_same_as(&self, other: &State) -> bool {
         (self.cluster, self.epoch) == (other.cluster, other.epoch)
             && self.identities.ptr_eq(&other.identities)
+            && self.tokens.ptr_eq(&other.tokens)
             && self.servers.ptr_eq(&other.servers)
             && self.removed_servers == other.removed_servers
             && self.removed_nodes == other.removed_nodes

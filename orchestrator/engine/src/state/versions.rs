@@ -30,6 +30,10 @@ pub(crate) const RESERVATIONS: u32 = 10;
 pub(crate) const LIFECYCLE: u32 = 10;
 /// Programs have tokens.
 pub(crate) const PROGRAM_TOKENS: u32 = 10;
+/// Request ids belong to their caller, carry no time, and are compared with the request's content.
+pub(crate) const REQUESTS_BY_CALLER: u32 = 10;
+/// Every server reads operator certificates with a P-256 key.
+pub const P256_KEYS: u32 = 10;
 /// Releases pin their images.
 pub const IMAGES: u32 = 10;
 /// The version that gives a node a suffix if its name is taken.

@@ -249,7 +249,7 @@ pub(super) fn commands_of_node_removal() -> Vec<(&'static str, Command)> {
 /// Stopping, running once and programs' tokens, known since version 10, under the names of their fixtures.
 pub(super) fn lifecycle() -> Vec<(&'static str, Command)> {
     let service = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
-    let grant = Grant::Program { name: "prometheus".parse().unwrap() };
+    let grant = Grant::Program { name: "prometheus".parse().unwrap(), role: None, project: None };
     let token = Token { id: 10, hash: "0".repeat(64), grant, uses: 1, used: 0, made: Wall(1), expires: Wall(2) };
     let (project, services) = (service.project.clone(), [service.service.clone()].into());
     vec![

@@ -31,7 +31,8 @@ mod volume;
 #[cfg(test)]
 mod world;
 
-use super::clients::RequestLookup;
+use super::requests::Request;
+use super::versions::REQUESTS_BY_CALLER;
 use super::{PRESENT_WALL, STATE_VERSION, State, done};
 use crate::command::{Command, Stamped};
 use crate::model::{Blob, Content};
@@ -42,13 +43,10 @@ use std::sync::Arc;
 pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     // Older State versions used the highest wall time seen so far instead of the leader's current one.
     let now = (state.version >= PRESENT_WALL).then_some(stamped.wall);
-    if let Some(request) = stamped.request {
-        match state.clients.recall(request, now) {
-            RequestLookup::New => {}
-            RequestLookup::Known(outcome) => return *outcome,
-            RequestLookup::Forgotten => return Outcome::Rejected(Rejection::Forgotten),
-            RequestLookup::Ahead(seconds) => return Outcome::Rejected(Rejection::FromFuture { seconds }),
-        }
+    let request = stamped.request.map(|id| Request::new(id, stamped));
+    let by_caller = state.version >= REQUESTS_BY_CALLER;
+    if let Some(outcome) = request.and_then(|request| state.clients.recall(request, by_caller)) {
+        return outcome;
     }
     state.clock = state.clock.max(stamped.at);
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
@@ -57,8 +55,8 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     if let Some(by) = &stamped.by {
         audit::record(state, by, &stamped.command, &outcome);
     }
-    if let Some(request) = stamped.request {
-        state.clients.remember(request, &outcome, now);
+    if let Some(request) = request {
+        state.clients.remember(request, &outcome, by_caller);
     }
     #[cfg(debug_assertions)]
     {

@@ -1,0 +1,128 @@
+//! The way of a project from the wire to a command, shared by `ApplyProject` and `PlanProject`: defaults, then checks.
+//!
+//! Pure. These rules run before the log, so they may become stricter; the engine's `admission` is replayed and may not.
+
+mod defaults;
+mod values;
+
+use proto::convert::{ConvertError, required};
+use proto::id::ServiceKey;
+use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
+use proto::spec::{ContainerSpec, ProjectSpec, Reservations, ServiceMode, ServiceSpec};
+use proto::v1;
+use std::sync::Arc;
+use tonic::Status;
+
+use super::{field_paths, refusal};
+use crate::engine::{Command, Outcome, Rejection, Stamped, State, apply};
+use crate::errors;
+pub(super) use defaults::fill_defaults;
+pub(super) use values::admit_process;
+
+/// Leaves room in a log entry for its header, the caller and the request id.
+const PROJECT_MAX_BYTES: usize = LOG_ENTRY_MAX_BYTES - 2_048;
+
+/// The command for a request, and notices for its caller; or everything that is wrong with it.
+pub(super) fn admit(request: v1::ApplyProjectRequest, state: &State) -> Result<(Command, Vec<String>), Status> {
+    let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, request: _ } = request;
+    let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
+    let notices = fill_defaults(&mut wire);
+    let mut problems = values::check(&wire);
+    let spec = required("project", Some(wire.clone())).or_else(|error| {
+        problems.extend(unreadable(error));
+        readable_part(wire).ok_or_else(|| errors::invalid(problems.clone()))
+    })?;
+    if !wait_for_capacity {
+        problems.extend(oversized(&spec, state));
+    }
+    let kept = state.services_of(&spec.name).filter(|s| !prune && !spec.services.contains_key(&s.key.service));
+    let counts = spec.services.values().chain(kept.map(|s| &*s.spec)).map(|service| service.replicas);
+    problems.extend(too_many("project.services", counts));
+    let command = Command::PutProject { spec: Box::new(spec.for_version(state.version())), expected_release, prune };
+    let bytes = rmp_serde::to_vec_named(&command).map_err(|e| errors::unexpected(&e))?.len();
+    if bytes > PROJECT_MAX_BYTES {
+        return Err(errors::too_large(&format!(
+            "the project has {bytes} bytes, at most {PROJECT_MAX_BYTES} fit; split it"
+        )));
+    }
+    if problems.is_empty() {
+        return Ok((command, notices));
+    }
+    problems.extend(inadmissible(command, state));
+    Err(errors::invalid(problems))
+}
+
+pub(super) fn admit_scale(key: &ServiceKey, replicas: u32, state: &State) -> Result<(), Status> {
+    let grows = state.service(key).is_some_and(|service| service.spec.replicas < replicas);
+    let others = state.services_of(&key.project).filter(|s| grows && s.key != *key).map(|s| s.spec.replicas);
+    too_many("replicas", others.chain([replicas])).map_or(Ok(()), |problem| Err(errors::invalid(vec![problem])))
+}
+
+pub(super) fn unreadable(error: ConvertError) -> impl Iterator<Item = v1::FieldProblem> {
+    error.all().map(|error| errors::problem(&error.field, &error.problem, ""))
+}
+
+/// Leaves out a count that is too high by itself: the engine names its service.
+fn too_many(path: &str, replicas: impl Iterator<Item = u32>) -> Option<v1::FieldProblem> {
+    let sum: u64 = replicas.filter(|count| *count <= REPLICAS_MAX).map(u64::from).sum();
+    let message = || format!("the project would have {sum} replicas, at most {PROJECT_REPLICAS_MAX} are allowed");
+    (sum > PROJECT_REPLICAS_MAX).then(|| errors::problem(path, &message(), "ask for fewer"))
+}
+
+/// New reservations that no node could hold even if it were empty. A cluster without nodes is not judged.
+fn oversized(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
+    let mut problems = Vec::new();
+    let reserves = |s: &ServiceSpec| {
+        s.reservations != Reservations::default() && (s.replicas > 0 || s.mode == ServiceMode::Global)
+    };
+    for (name, service) in spec.services.iter().filter(|(_, service)| reserves(service)) {
+        let Reservations { cpu_millis, memory_bytes } = service.reservations;
+        let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
+        let is_new = state.service(&key).is_none_or(|present| present.spec.reservations != service.reservations);
+        let sizes = || state.nodes().map(|node| (node.info.memory_bytes, node.info.cpu_millis));
+        let fits = sizes().any(|(memory, cpu)| memory >= memory_bytes && cpu >= cpu_millis);
+        if let Some((memory, cpu)) = sizes().max().filter(|_| is_new && !fits) {
+            let message = format!(
+                "no node has {} MiB and {cpu_millis} millicores; the largest has {} MiB and {cpu}",
+                memory_bytes >> 20,
+                memory >> 20
+            );
+            let path = format!("project.services.{name}.reservations");
+            problems.push(errors::problem(&path, &message, "ask for less, or set `wait_for_capacity`"));
+        }
+    }
+    problems
+}
+
+/// What the engine would add to the problems of a request that is refused anyway.
+fn inadmissible(command: Command, state: &State) -> Vec<v1::FieldProblem> {
+    let stamped = Stamped { at: state.clock(), wall: state.wall(), request: None, by: None, command };
+    match apply(&mut state.clone(), &stamped) {
+        Outcome::Rejected(Rejection::Inadmissible(problems)) => field_paths::located(&problems, field_paths::APPLY),
+        _ => Vec::new(),
+    }
+}
+
+/// As much of an unreadable project as the engine can still judge.
+fn readable_part(mut wire: v1::ProjectSpec) -> Option<ProjectSpec> {
+    let services = std::mem::take(&mut wire.services).into_iter();
+    let services = services.filter_map(|(name, service)| Some((name.parse().ok()?, readable_service(service))));
+    Some(ProjectSpec { services: services.collect(), ..wire.try_into().ok()? }).filter(|spec| !spec.services.is_empty())
+}
+
+fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
+    wire.clone().try_into().unwrap_or_else(|_| {
+        let container = wire.container.unwrap_or_default();
+        let plain = ContainerSpec { image: container.image.clone(), ..Default::default() };
+        let depends_on =
+            wire.depends_on.into_iter().filter_map(|(name, how)| name.parse().ok().zip(how.try_into().ok()));
+        ServiceSpec {
+            container: Arc::new(container.try_into().unwrap_or(plain)),
+            replicas: wire.replicas,
+            reservations: required("", wire.reservations).unwrap_or_default(),
+            depends_on: depends_on.collect(),
+            ports: wire.ports.into_iter().map_while(|port| port.try_into().ok()).collect(),
+            ..Default::default()
+        }
+    })
+}
