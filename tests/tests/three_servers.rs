@@ -28,12 +28,7 @@ fn request(number: u32) -> Option<v1::RequestId> {
 async fn apply(council: &Council, at: usize, replicas: u32, number: u32) -> v1::ApplyProjectResponse {
     let mut project = shop(Vec::new());
     project.services.values_mut().for_each(|service| service.replicas = replicas);
-    let asked = v1::ApplyProjectRequest {
-        request: request(number),
-        project: Some(project),
-        expected_release: None,
-        prune: false,
-    };
+    let asked = v1::ApplyProjectRequest { request: request(number), project: Some(project), ..Default::default() };
     council.control(at).apply_project(asked).await.expect("is applied").into_inner()
 }
 

@@ -92,6 +92,8 @@ pub struct LifecycleArgs {
     pub scope: InProject,
     #[command(flatten)]
     pub waiting: Waiting,
+    #[command(flatten)]
+    pub output: super::DataOutput,
 }
 
 /// What can be deleted.

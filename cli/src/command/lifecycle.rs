@@ -6,6 +6,7 @@ use proto::states::ServiceChange;
 use proto::v1::{self, LifecycleAction};
 
 use super::readiness::WaitGoal;
+use super::report;
 use super::wait::{self, WaitOutcome};
 use crate::args::LifecycleArgs;
 use crate::exit::{Exit, Failure};
@@ -21,7 +22,11 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
     let mut goals = Vec::new();
-    for (project, names) in by_project(super::logs::targets(&args.names, &scope, &snapshot)?)? {
+    let projects = by_project(super::logs::targets(&args.names, &scope, &snapshot)?)?;
+    if args.output.format.is_some() && projects.len() > 1 {
+        return Err(Failure::usage("--output reports on one project; run the command for each"));
+    }
+    for (project, names) in projects {
         let answer = client.change_lifecycle(&project, names.clone(), action).await?;
         session.terminal.server_notes(&answer.notices);
         let release = (action == LifecycleAction::Restart).then_some(answer.release);
@@ -37,8 +42,13 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
                 _ if stops => "is stopped already",
                 _ => "is not stopped",
             };
-            session.terminal.line(&format!("{} {word}", crate::name::full(key)))?;
+            if args.output.format.is_none() {
+                session.terminal.line(&format!("{} {word}", crate::name::full(key)))?;
+            }
             goal.services.insert(key.service.clone(), service.replicas);
+        }
+        if let Some(format) = args.output.format {
+            return Box::pin(report::after_waiting(session, &client, goal, &answer, args.waiting, format)).await;
         }
         goals.push(goal);
     }

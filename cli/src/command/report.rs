@@ -98,12 +98,13 @@ fn format_of(command: &Command) -> Option<DataFormat> {
     };
     match command {
         Command::Apply(args) => args.output.format,
+        Command::Restart(args) | Command::Stop(args) | Command::Start(args) => args.output.format,
         Command::Plan(args) => data(args.output.format),
         Command::Rollout(args) => match &args.command {
             RolloutCommand::Status(args) | RolloutCommand::History(args) => data(args.output.format),
             RolloutCommand::Pause(args) | RolloutCommand::Resume(args) => args.output.format,
             RolloutCommand::Undo(args) => args.output.format,
-            RolloutCommand::Restart(_) => None,
+            RolloutCommand::Restart(args) => args.output.format,
         },
         _ => None,
     }

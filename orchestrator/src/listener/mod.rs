@@ -28,6 +28,7 @@ pub mod limits;
 mod meter;
 #[cfg(test)]
 mod tests;
+mod unix;
 
 use std::io;
 use std::net::SocketAddr;
@@ -46,6 +47,7 @@ pub use connection_table::ListenerMeter;
 pub use guard::{Limit, Open};
 pub use limits::Limits;
 pub use meter::Counts;
+pub use unix::UnixConn;
 
 /// The listen(2) backlog.
 const BACKLOG: u32 = 1_024;

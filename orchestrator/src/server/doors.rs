@@ -2,7 +2,7 @@
 //!
 //! Operators and agents have ports of their own, so that the load of one does not delay the other.
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use proto::limits::{MESSAGE_MAX_BYTES, PEER_MESSAGE_MAX_BYTES};
 use proto::v1::agent_streams_server::AgentStreamsServer;
 use proto::v1::agents_server::AgentsServer;
@@ -34,7 +34,7 @@ use crate::dispatcher::Dispatcher;
 use crate::enrolment::EnrolmentService;
 use crate::errors::UniformErrors;
 use crate::forward::Forward;
-use crate::listener::{Conn, Limits, Listener, listen};
+use crate::listener::{Conn, Limits, Listener, UnixConn, listen};
 use crate::rest::Rest;
 use crate::servers::ServersDoor;
 
@@ -209,7 +209,7 @@ pub(super) async fn local_api(rooms: Rooms, gate: Gate, listener: UnixListener, 
         .timeout(Duration::from_secs(CALL_MAX_S))
         .accept_http1(true)
         .add_routes(api_routes(rooms.api).await)
-        .serve_with_incoming_shutdown(UnixListenerStream::new(listener), stop.cancelled_owned())
+        .serve_with_incoming_shutdown(UnixListenerStream::new(listener).map_ok(UnixConn::from), stop.cancelled_owned())
         .await;
     if let Err(error) = served {
         tracing::error!(%error, "the operator API socket failed");

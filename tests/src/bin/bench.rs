@@ -42,8 +42,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // `doors` compares the program with itself, and most of `network` is the kernel's work: a debug build tells something.
-    let is_ratio = parts.iter().all(|part| part == "doors" || part == "network");
+    // `api` and `doors` compare the program with itself, and `network` is mostly the kernel: a debug build tells something.
+    let is_ratio = parts.iter().all(|part| part == "api" || part == "doors" || part == "network");
     if cfg!(debug_assertions) && is_ratio {
         println!("built without optimisation");
     } else if cfg!(debug_assertions) {

@@ -54,5 +54,7 @@ exits 5 ctl apply -o json
 jq -se 'length == 1 and (.[0] | .restored_release == 1 and (.reason, .failures[0].reason | contains("code 3")))' out
 exits 5 ctl rollout undo web --to-release 2 -o json
 jq -se '.[0] | .state == "rolled-back" and (.reason | contains("code 3"))' out
+exits 0 ctl rollout restart web --no-wait -o json
+jq -se '.[0].items[0].state == "replaced"' out
 exits 1 ctl rollout status nonesuch -o json
 jq -se '.[0].reason | contains("nonesuch")' out

@@ -94,7 +94,7 @@ class Requests(unittest.TestCase):
         mine = project("flood") | {"request": {"client": 7, "sequence": 1}}
         first = self.api.ok("ApplyProject", mine)
         # Through the socket, so that the flood and ctl are one caller.
-        channel = grpc.insecure_channel("unix:" + os.environ["WHERRY_SOCKET"], [("grpc.default_authority", "localhost")])
+        channel = grpc.insecure_channel("unix:" + os.environ["WHERRY_SOCKET"])
         seconds = [0, int(time.time()), int(time.time()) + 1_800, 2**32 - 1]
         ids = [{"client": random.choice([*seconds, random.getrandbits(32)]) << 32 | n} for n in range(10_200)]
         scale = {"service": {"project": "flood", "service": "web"}, "replicas": 1}
