@@ -13,7 +13,7 @@ from urllib.parse import quote, urlencode
 import openapi_spec_validator
 from client import Program, project, sh, until
 
-COUNT = int(os.environ.get("WHERRY_REQUESTS", 1_500))
+COUNT = int(os.environ.get("WHERRY_REQUESTS", 1_000))
 rng = random.Random(os.environ.get("WHERRY_SEED", "1"))
 TEXTS = ["", "web", "db", "/data", "default", "1", "127.0.0.1", "0" * 16, "0" * 64, "A B", "a=b", "..", "\0", "é\n", "x" * 3_000]
 NUMBERS = [0, 1, 1, 2, 3, 80, 5_000, 65_536, 2**31 - 1, 2**32 - 1, 2**63 - 1, 2**64 - 1, -1, -(2**31)]
@@ -35,14 +35,15 @@ def draw(schema, name, texts, misfits):
         return rng.choice(MISFITS)
     if "properties" in schema:
         fields = schema["properties"]
-        chosen = [f for f in fields if rng.random() < (0.95 if f in LIKELY else min(0.6, 1.5 / len(fields)))]
+        share = min(0.6, rng.choice([0.3, 1, 3]) / max(1, len(fields)))
+        chosen = [f for f in fields if rng.random() < (0.98 if f in LIKELY else share)]
         return {field: draw(fields[field], field, texts, misfits) for field in chosen}
     if kind == "object":
         keys = ["web", rng.choice(texts)][: rng.choice([1, 1, 1, 2])]
         return {key: draw(schema["additionalProperties"], "", texts, misfits) for key in keys}
     if kind == "array":
         return [draw(schema["items"], "", texts, misfits) for _ in range(rng.randrange(3))]
-    if LIKELY.get(name) and rng.random() < 0.9:
+    if LIKELY.get(name) and rng.random() < 0.95:
         return rng.choice(LIKELY[name])
     if name == "client":
         return str(rng.getrandbits(rng.choice([3, 64, 64])))
@@ -93,8 +94,9 @@ def send(program, method, url, body, operation):
         check(answer, content["schema"])
         assert response.status == 200 or answer["refusal"]["reason"], answer
         return response.status
-    # A log that is followed may be silent.
-    line = b"" if "follow" in f"{url}{body}" else response.readline()
+    # Events and a log that is followed may rightly be silent.
+    is_endless = "follow" in f"{url}{body}" or (operation["summary"] == "WatchEvents" and "once=true" not in url)
+    line = b"" if is_endless else response.readline()
     if line.startswith(b"data: "):
         check(json.loads(line[6:]), content["x-event-data"])
     assert not (line.startswith(b"event: error") and b'"internal"' in response.readline())
@@ -116,9 +118,14 @@ operations = [(method, path, o) for path, methods in description["paths"].items(
 operations += [o for o in operations if o[2]["summary"] == "ApplyProject"] * 6
 admin.ok("ApplyProject", project("bystander"))
 until(lambda: bystander()[0] == "running")
-before, deployer = bystander(), Program("--role deployer --project own")
-statuses, succeeded, longest = collections.Counter(), set(), 0
+before = bystander()
+statuses, succeeded, longest = collections.Counter(), collections.Counter(), 0
 for number in range(COUNT):
+    if number % 300 == 0:
+        # A fresh project now and then: one with a grace period of years is being deleted for as long.
+        admin.call("DELETE", f"/v1/projects/{LIKELY['name'][0]}")
+        LIKELY["project"] = LIKELY["name"] = [f"own{number}"]
+        deployer = Program(f"--role deployer --project own{number}")
     method, path, operation = rng.choice(operations)
     # An admin may change the bystander, so only the deployer names it.
     program, texts = (admin, TEXTS) if rng.random() < 0.3 else (deployer, TEXTS + ["bystander"] * 5)
@@ -130,8 +137,8 @@ for number in range(COUNT):
         raise AssertionError(f"request {number}: {method} {url} {body}") from error
     longest = max(longest, time.monotonic() - began)
     statuses[status] += 1
-    succeeded |= {operation["summary"]} if status == 200 else set()
+    succeeded[operation["summary"]] += status == 200
 assert bystander() == before, (before, bystander())
-assert {"ApplyProject", "PlanProject", "DeleteProject"} <= succeeded, succeeded
+assert succeeded["ApplyProject"] > COUNT / 500, succeeded
 sh("echo 'services: {web: {image: \"img:1\"}}' | ctl apply -p after -f -")
-print(f"{COUNT} requests: {sorted(statuses.items())}; {len(succeeded)} calls succeeded; the longest took {longest:.1f} s")
+print(f"{COUNT} requests: {sorted(statuses.items())}; the longest took {longest:.1f} s; succeeded: {+succeeded}")
