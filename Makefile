@@ -1,6 +1,6 @@
 # One way to run things, the same for a person and for CI.
 .DEFAULT_GOAL := help
-.PHONY: help quickstart demo stacks hosts images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
+.PHONY: help quickstart demo stacks hosts chaos known-bugs images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -61,6 +61,12 @@ rotation: ## certificates of a minute replaced for MINUTES (60) under calls of e
 
 failover: ## the leader of three servers is killed, paused and cut off, FAULTS=100 times in all, and more; needs root
 	@packaging/failover
+
+chaos: ## 1 000 000 checked operations and an hour of faults, then every loss of servers; resumes; needs root
+	@packaging/chaos
+
+known-bugs: ## put known bugs back, one at a time: a test must catch each; needs root
+	@tests/known-bugs/run
 
 power-cuts: ## servers lose their power CUTS=200 times under a writer, and are killed while they open; needs root and /dev/fuse
 	WHERRY_CUTS=$(or $(CUTS),200) cargo test --workspace --test power_cuts -- --nocapture

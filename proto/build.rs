@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/control.proto",
         "wherry/v1/identity.proto",
         "wherry/v1/server.proto",
+        "wherry/v1/recovery.proto",
         "wherry/v1/tasks.proto",
         "wherry/v1/history.proto",
         "wherry/v1/services.proto",

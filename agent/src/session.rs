@@ -40,6 +40,7 @@ use pace::{Beat, Pace};
 
 pub(crate) mod conditions;
 mod intake;
+mod inventory;
 pub(crate) mod link;
 pub mod pace;
 
@@ -69,6 +70,9 @@ pub enum SessionError {
     },
     #[error("the cluster refuses this node: {cause}")]
     Refused { cause: String },
+    /// The cluster was restored, and has not adopted this node yet.
+    #[error("{cause}")]
+    Held { cause: String, must_report: bool },
     #[error("the session ended: {cause}")]
     Ended { cause: String },
 }
@@ -145,6 +149,12 @@ impl Session {
         let opened = opened.unwrap_or_else(|_| Err(SessionError::NoWelcome { door: self.link.address() }));
         match opened {
             Ok(incoming) => Connection::new(self, intake, out, facts).carry(incoming).await,
+            Err(held @ SessionError::Held { must_report, .. }) => {
+                if must_report {
+                    self.report_inventory().await;
+                }
+                held
+            }
             Err(error) => {
                 self.link.pass_over();
                 error
@@ -167,7 +177,7 @@ impl Session {
     ) -> Result<Streaming<v1::ServerMessage>, SessionError> {
         let known = self.accepted.borrow().as_ref().map(|set| (set.cluster, set.epoch));
         let mut mine = hello(known.map(|k| k.0), known.map_or(Epoch(0), |k| k.1));
-        mine.features.push(ENDPOINT_CHANGES.to_owned());
+        mine.features.extend([ENDPOINT_CHANGES, proto::hello::INVENTORY].map(str::to_owned));
         let node = fingerprint(self.node, facts.0.as_ref(), &self.labels, &facts.1);
         let wants_join_token = self.wants_token().await;
         let said = v1::AgentHello { hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
@@ -231,6 +241,9 @@ fn refused(status: &Status, otherwise: impl FnOnce(String) -> SessionError) -> S
     let at = said.and_then(|(epoch, revision)| Some((Epoch(epoch.parse().ok()?), Revision(revision.parse().ok()?))));
     match at {
         Some(at) => SessionError::Removed { cause: status.message().to_owned(), at },
+        None if let Some(next) = status.metadata().get(proto::ADOPTION) => {
+            SessionError::Held { cause: status.message().to_owned(), must_report: next == proto::ADOPTION_REPORT }
+        }
         None if status.code() == tonic::Code::Unauthenticated => {
             SessionError::Refused { cause: explain_status(status) }
         }

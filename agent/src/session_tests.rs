@@ -33,6 +33,13 @@ impl Agents for Server {
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
+    async fn report_inventory(
+        &self,
+        _: Request<v1::Inventory>,
+    ) -> Result<Response<v1::ReportInventoryResponse>, Status> {
+        Err(Status::failed_precondition("never restored"))
+    }
+
     async fn find_unused_images(
         &self,
         _: Request<v1::FindUnusedImagesRequest>,

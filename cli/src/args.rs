@@ -9,6 +9,7 @@ mod maintenance;
 mod manifest;
 mod options;
 mod query;
+mod recovery;
 mod service;
 mod task;
 
@@ -25,6 +26,7 @@ pub use maintenance::*;
 pub use manifest::*;
 pub use options::*;
 pub use query::*;
+pub use recovery::*;
 pub use service::*;
 pub use task::*;
 

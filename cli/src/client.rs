@@ -27,6 +27,7 @@ mod error;
 mod hosts;
 mod images;
 pub mod logs;
+mod recovery;
 mod services;
 pub mod streams;
 mod transport;
@@ -356,6 +357,7 @@ impl Client {
     {
         let end = Instant::now() + within;
         let mut pause = RETRY_FIRST;
+        let mut was_undecided = false;
         let mut strangers = 0;
         loop {
             let (turn, servers) = self.transport.turn();
@@ -367,7 +369,11 @@ impl Client {
                 Err(_) => Status::deadline_exceeded(format!("no answer within {} s", within.as_secs())),
             };
             strangers += usize::from(status.code() == Code::Unauthenticated);
-            let may_go_better = self.transport.pass_over(turn, &status) && (strangers == 0 || strangers < servers);
+            // A leader that lost its majority during a change cannot tell the outcome; the next one can.
+            let is_undecided =
+                changes && status.code() == Code::DeadlineExceeded && !std::mem::replace(&mut was_undecided, true);
+            let may_go_better =
+                is_undecided || self.transport.pass_over(turn, &status) && (strangers == 0 || strangers < servers);
             if !may_go_better || Instant::now() + pause >= end {
                 return Err(self.judge(what, within, changes, &status));
             }

@@ -125,6 +125,11 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             OperatorCommand::Revoke(revoke) => command::operator::revoke(session, &revoke.name).await,
         },
         Command::Server(args) => match &args.command {
+            ServerCommand::Backup(backup) => Box::pin(command::backup::run(session, backup)).await,
+            ServerCommand::Restore(args) => {
+                Box::pin(command::restore::run(session, Some(&args.file), &args.recovery)).await
+            }
+            ServerCommand::Recover(args) => Box::pin(command::restore::run(session, None, &args.recovery)).await,
             ServerCommand::Promote(one) => command::server::promote(session, &one.server).await,
             ServerCommand::Remove(one) => command::server::remove(session, &one.server).await,
         },
@@ -142,6 +147,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ClusterCommand::Init(init) => Box::pin(command::cluster::init(session, init)).await,
             ClusterCommand::Join(join) => Box::pin(command::cluster::join(session, join)).await,
             ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
+            ClusterCommand::Adopt(adopt) => Box::pin(command::adopt::run(session, adopt)).await,
             ClusterCommand::Settings(settings) => command::cluster::settings(session, settings).await,
             ClusterCommand::RotateKey(rotate) => command::rotate_key::run(session, rotate).await,
         },

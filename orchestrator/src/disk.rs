@@ -24,6 +24,14 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Makes later reads of a file show what is on the disk. After a failed sync Linux keeps the pages that it could not
+/// write, marked as clean; after a kill they may still be dirty.
+pub fn drop_cached_pages(path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    file.sync_all()?;
+    Ok(rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?)
+}
+
 /// Atomically replaces `dir/name`: writes a temporary file, syncs it, renames it, and syncs the directory.
 pub fn write_whole(dir: &Path, name: &str, content: &[u8]) -> io::Result<PathBuf> {
     let unfinished = dir.join(format!("{name}{UNFINISHED}"));
@@ -46,4 +54,9 @@ pub fn names(dir: &Path) -> io::Result<Vec<String>> {
     }
     names.sort();
     Ok(names)
+}
+
+/// The first of `numbered(1)`, `numbered(2)` and so on that does not exist.
+pub fn unused_path(numbered: impl Fn(u32) -> PathBuf) -> PathBuf {
+    (1..).map(numbered).find(|path| !path.exists()).unwrap_or_default()
 }

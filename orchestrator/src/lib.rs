@@ -15,6 +15,7 @@ mod metrics;
 pub mod pki;
 pub mod program;
 pub mod raft;
+mod restore;
 pub mod rotation;
 pub mod routes;
 pub mod server;

@@ -69,6 +69,12 @@ pub(crate) fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
             "gauge",
             number(raft.applied.unwrap_or(0)),
         ),
+        Metric(
+            "wherry_state_mismatches",
+            "Servers whose State differs from this one's.",
+            "gauge",
+            number(raft.state_mismatches),
+        ),
         Metric("wherry_state_revision", "Commands applied.", "counter", number(revision)),
         Metric(
             "wherry_commands_passed_on_total",
@@ -125,6 +131,7 @@ mod tests {
             purged: None,
             quorum_ack_age_ms: Some(250),
             passed_on: 5,
+            state_mismatches: 0,
             sync: SyncLatency { last_us: 1, p50_us: 1_500, p99_us: 20_000, count: 9 },
         };
         let text = text(&raft, true, 33);

@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::restore::{self, Preparation};
 use crate::server::{Join, RunningServer, ServerConfig, Tcp, start};
 
 /// A control-plane server of Wherry
@@ -31,6 +32,8 @@ use crate::server::{Join, RunningServer, ServerConfig, Tcp, start};
                               become a server of the cluster there; `ctl token create server` makes the token"
 )]
 struct Arguments {
+    #[command(subcommand)]
+    preparation: Option<Preparation>,
     /// Where the log, snapshots and the server's id live
     #[arg(long, value_name = "DIR", default_value = "/var/lib/wherry/server", env = "WHERRY_DATA_DIR")]
     data_dir: PathBuf,
@@ -127,6 +130,12 @@ fn join(arguments: &Arguments) -> anyhow::Result<Option<Join>> {
 }
 
 async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    if let Some(preparation) = &arguments.preparation {
+        restore::run(preparation, &arguments.data_dir, &arguments.seal_key)?
+            .iter()
+            .for_each(|note| eprintln!("{note}"));
+        return Ok(());
+    }
     let join = join(&arguments)?;
     let config = ServerConfig {
         api_socket: arguments.run_dir.join("api.sock"),

@@ -28,7 +28,7 @@ use crate::pki::authority::AuthorityError;
 use crate::pki::certificates::{self, AuthorityWatch};
 use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
-use crate::raft::{Applied, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions};
+use crate::raft::{Applied, OfflineLog, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions};
 use crate::rotation;
 use crate::servers::{self, ServersDoor};
 use crate::switchboard::Switchboard;
@@ -92,6 +92,10 @@ pub enum ServerError {
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
     #[error("{path} answers already: another server runs; stop it, or choose another directory")]
     Running { path: PathBuf },
+    #[error("a restore of this server was interrupted; `wherry server recover` finishes it")]
+    Restoring,
+    #[error("{0}")]
+    Fenced(String),
     #[error(
         "{path} holds no cluster; start with --bootstrap to make one, or join one with --join HOST:PORT and a token"
     )]
@@ -130,6 +134,12 @@ pub struct RunningServer {
 /// up with the leader.
 pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     make_dir(&config.data_dir)?;
+    if OfflineLog::is_interrupted(&config.data_dir) {
+        return Err(ServerError::Restoring);
+    }
+    if let Some(cause) = servers::fenced(&config.data_dir) {
+        return Err(ServerError::Fenced(cause));
+    }
     let is_new = !config.data_dir.join("server-id").exists();
     let joined = joined(&config, is_new).await?;
     let sealer = Arc::new(Sealer::open(&config.seal_key, is_new && joined.is_none())?);
@@ -181,6 +191,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let place = ServerSelf { dev: config.dev, reached: reached.clone() };
     let (stuck, trouble) = rotation::trouble();
     let forward = Forward::new(raft.leadership(), peers.clone());
+    let agreement = servers::Agreement::default();
     let rooms = doors::Rooms {
         api: Api::new(
             raft.clone(),
@@ -203,7 +214,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
             authority.clone(),
             clock.clone(),
         ),
-        servers: ServersDoor::new(raft.clone(), sealer.clone()),
+        servers: ServersDoor::new(raft.clone(), sealer.clone(), agreement.clone()),
         forward,
     };
     let (refusals, noted) = Refusals::new();
@@ -213,6 +224,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(access::refusals::keep(noted, raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(audit_log::follow(raft.state(), stop.clone())),
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
+        tokio::spawn(agreement.run(raft.clone(), peers.clone(), config.data_dir.clone(), stop.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),
         tokio::spawn(rotation::hold(raft.clone(), sealer.clone(), peers.clone(), stop.clone())),
         tokio::spawn(rotation::lead(raft.clone(), sealer.clone(), stuck, stop.clone())),

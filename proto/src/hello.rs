@@ -47,6 +47,9 @@ pub enum HelloProblem {
 pub const IMAGES: &str = "images";
 /// Feature flag: the agent serves the streams of `tasks.proto`.
 pub const STREAMS: &str = "streams";
+
+/// Feature flag: after a restore the agent reports what it runs.
+pub const INVENTORY: &str = "inventory";
 /// Feature flag of a session: the endpoint table travels as changes, and nodes confirm that they have loaded it.
 pub const ENDPOINT_CHANGES: &str = "endpoint-changes";
 

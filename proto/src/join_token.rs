@@ -5,6 +5,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use sha2::{Digest, Sha256};
 use std::fmt;
 use std::str::FromStr;
 
@@ -79,6 +80,11 @@ impl TokenKind {
 // === impl JoinToken ===
 
 impl JoinToken {
+    /// Whether the token names this CA certificate, in DER.
+    pub fn pins(&self, authority: &[u8]) -> bool {
+        Sha256::digest(authority).as_slice() == self.pin
+    }
+
     /// Parses a token and checks that it is of the `wanted` kind.
     pub fn read(text: &str, wanted: TokenKind) -> Result<JoinToken, TokenError> {
         let token: JoinToken = text.parse()?;

@@ -27,6 +27,9 @@ pub const AWAITS_ATTACH: &str = "wherry.awaits-attach";
 /// On an anonymous volume: its mount path in the container.
 pub const PATH: &str = "wherry.path";
 
+/// The labels of Docker's objects, by their names.
+pub type LabelsByName = BTreeMap<String, BTreeMap<String, String>>;
+
 /// `PROJECT-SERVICE-SLOT`.
 pub fn container_name(service: &ServiceKey, slot: Slot) -> String {
     format!("{}-{}-{}", service.project, service.service, slot)

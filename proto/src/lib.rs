@@ -40,6 +40,15 @@ pub const STALE: &str = "wherry-stale";
 /// Error metadata telling an agent that its node was removed. The value is State's epoch and revision, as `1 4711`.
 pub const NODE_REMOVED: &str = "wherry-node-removed";
 
+/// Error metadata telling an agent that the cluster was restored and has not adopted its node yet.
+pub const ADOPTION: &str = "wherry-adoption";
+
+/// The value of [`ADOPTION`] that asks for `Agents.ReportInventory`.
+pub const ADOPTION_REPORT: &str = "report";
+
+/// Error metadata telling a server that the cluster was restored without it.
+pub const SERVER_REPLACED: &str = "wherry-server-replaced";
+
 /// Generated protobuf and gRPC code, documented in the `.proto` files.
 #[allow(missing_debug_implementations, clippy::all)]
 pub mod v1 {

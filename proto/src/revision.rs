@@ -15,7 +15,7 @@ impl fmt::Display for Revision {
     }
 }
 
-/// The count of restores and recoveries. Order between two states is (epoch, revision).
+/// Raised by each restore. Order between two states is (epoch, revision).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Epoch(pub u32);
 

@@ -33,7 +33,8 @@ pub fn value(sequence: u64) -> String {
     format!("{sequence:0>BYTES$}")
 }
 
-fn node(number: usize) -> String {
+/// The id of the node that `streams` registers for a client.
+pub fn node(number: usize) -> String {
     NodeId(0xa000 + number as u64).to_string()
 }
 

@@ -14,6 +14,7 @@ use proto::v1::control_client::ControlClient;
 use tonic::transport::Channel;
 
 use crate::disk::{Disk, Survivors};
+use crate::docker::dev::{self, Said};
 use crate::site::{PATIENCE, snapshot, until};
 
 static LABS: AtomicU32 = AtomicU32::new(0);
@@ -27,6 +28,7 @@ pub struct Lab {
     name: String,
     servers: Vec<Option<Child>>,
     programs: Vec<PathBuf>,
+    environments: Vec<Vec<(String, String)>>,
     channels: Vec<Channel>,
 }
 
@@ -74,7 +76,15 @@ impl Lab {
         let dir = tempfile::tempdir_in(below).expect("a temporary directory");
         let name = format!("wl{}x{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed));
         let programs = vec![program; count];
-        let mut lab = Lab { disks: Vec::new(), dir, name, servers: Vec::new(), programs, channels: Vec::new() };
+        let mut lab = Lab {
+            disks: Vec::new(),
+            dir,
+            name,
+            servers: Vec::new(),
+            programs,
+            environments: vec![Vec::new(); count],
+            channels: Vec::new(),
+        };
         ip(&["netns", "add", &lab.bridge()]);
         ip(&["-n", &lab.bridge(), "link", "add", "name", "hub", "type", "bridge"]);
         ip(&["-n", &lab.bridge(), "link", "set", "hub", "up"]);
@@ -96,11 +106,13 @@ impl Lab {
         lab
     }
 
-    fn bridge(&self) -> String {
+    /// The namespace of the bridge. Its port to server N is `pN`, to a plugged host `nN`.
+    pub fn bridge(&self) -> String {
         format!("{}b", self.name)
     }
 
-    fn host(&self, at: usize) -> String {
+    /// The namespace of a server.
+    pub fn host(&self, at: usize) -> String {
         format!("{}s{at}", self.name)
     }
 
@@ -194,13 +206,34 @@ impl Lab {
             }
             command.args(["--join", &format!("{}:7421", Lab::address(0)), "--token-file"]).arg(token);
         }
-        let child = command.env("WHERRY_LOG", "info").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
+        command.env("WHERRY_LOG", "info").envs(self.environments[at].clone());
+        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
         self.servers[at] = Some(child.expect("nsenter is installed"));
     }
 
     /// By which program one starts from now on.
     pub fn set_program(&mut self, at: usize, program: PathBuf) {
         self.programs[at] = program;
+    }
+
+    /// Sets a variable for the next starts of a server.
+    pub fn set_variable(&mut self, at: usize, name: &str, value: &str) {
+        self.environments[at].push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Deletes the data and the key of a stopped server other than the first. At its next start it joins as a new one.
+    pub fn wipe(&self, at: usize) {
+        std::fs::remove_dir_all(self.data_dir(at)).expect("it has data");
+        for file in [self.seal_key(at), self.home(at).join("token")] {
+            std::fs::remove_file(file).expect("it has joined");
+        }
+    }
+
+    /// Calls `ctl` on the host of a server.
+    pub fn ctl(&self, at: usize, words: &[&str]) -> Said {
+        let mut ctl = Command::new(dev::program());
+        ctl.args(words).env("WHERRY_SOCKET", self.socket(at)).current_dir(self.dir());
+        dev::run(ctl, self.dir(), words)
     }
 
     /// Whether the door of one is open.
@@ -303,7 +336,7 @@ impl Lab {
         text.trim().to_owned()
     }
 
-    fn process(&self, at: usize) -> rustix::process::Pid {
+    pub fn process(&self, at: usize) -> rustix::process::Pid {
         let child = self.servers[at].as_ref().expect("it runs");
         rustix::process::Pid::from_raw(i32::try_from(child.id()).expect("a process id")).expect("a process id")
     }

@@ -1,9 +1,10 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey` and in `hosts`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts` and `recovery`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
 mod hosts;
+mod recovery;
 mod show;
 mod spec;
 
@@ -59,6 +60,7 @@ struct World {
     nodes: BTreeMap<String, NodeId>,
     sequence: u64,
     transcript: String,
+    saved: recovery::SavedStates,
 }
 
 type Done = Result<(), String>;
@@ -75,6 +77,7 @@ impl World {
             nodes: BTreeMap::new(),
             sequence: 0,
             transcript: String::new(),
+            saved: Default::default(),
         };
         world.command(Command::Bootstrap { cluster: ClusterId(7), ranges });
         world.command(Command::RaiseVersion { to: STATE_VERSION });

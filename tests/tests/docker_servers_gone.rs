@@ -6,11 +6,11 @@
 //! all kinds (one turn in a usual run).
 
 use std::collections::BTreeMap;
-use std::process::Command;
+
 use std::time::{Duration, Instant};
 
 use proto::v1;
-use tests::docker::dev::{program, project, service};
+use tests::docker::dev::{project, service};
 use tests::docker::engine::Container;
 use tests::docker::load::{Clients, Way};
 use tests::docker::node::Node;
@@ -92,10 +92,7 @@ impl World {
 
     /// Calls `ctl` on the host of the first server.
     fn ctl(&self, words: &[&str]) {
-        let mut ctl = Command::new(program());
-        ctl.args(words).arg("--socket").arg(self.lab.socket(0)).current_dir(self.lab.dir());
-        let ended = ctl.output().expect("ctl can be started");
-        assert!(ended.status.success(), "ctl {words:?}: {}", String::from_utf8_lossy(&ended.stderr));
+        self.lab.ctl(0, words).expect(0);
     }
 
     /// Waits until servers, nodes and tasks are as they should be.

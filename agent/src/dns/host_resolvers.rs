@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PORT: u16 = 53;
 /// Minimum interval between checks of the resolv.conf files for changes.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The address of systemd's stub, which only relays to the resolvers in its own file.
+/// The address of systemd's stub. It routes by domain, so only it knows the names of a VPN.
 const SYSTEMD_STUB: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 53));
 
 /// The cached list of the host's nameservers.
@@ -70,9 +70,9 @@ fn stamp(path: &Path) -> Stamp {
 }
 
 /// The nameservers in `host` (the text of a resolv.conf), minus our `own` addresses. The systemd-resolved stub is
-/// replaced by its upstreams if `systemd` lists any.
+/// replaced by its upstreams only if we are among them in `systemd`, which would make a loop.
 pub fn choose(host: &str, systemd: Option<&str>, own: &[IpAddr]) -> Vec<SocketAddr> {
-    let behind_stub = systemd.map(nameservers).filter(|servers| !servers.is_empty());
+    let behind_stub = systemd.map(nameservers).filter(|servers| servers.iter().any(|server| own.contains(server)));
     let mut chosen: Vec<SocketAddr> = Vec::new();
     for server in nameservers(host) {
         let meant = match &behind_stub {
@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn resolvers_are_chosen_from_the_text() {
         let own = [IpAddr::from([10, 210, 1, 1])];
-        let cases: [(&str, Option<&str>, &[&str]); 7] = [
+        let cases: [(&str, Option<&str>, &[&str]); 8] = [
+            ("nameserver 127.0.0.53", Some("nameserver 192.0.2.1"), &["127.0.0.53:53"]),
             ("", None, &[]),
             (
                 "# nameserver 192.0.2.9\nnameserver 192.0.2.1 # first\n\tnameserver  2001:db8::1\n",

@@ -20,13 +20,18 @@ use super::SERVICE_DOMAIN;
 ///   external name two useless queries (four with AAAA), and `example.com` could match a project called `com`.
 ///
 /// The host's search domains are omitted: they would leak mistyped service names to outside servers and make answers
-/// depend on the host. The manifest's search domains follow ours, and its options follow `ndots:1` (the last wins). Our
+/// depend on the host. The manifest's search domains follow ours, and its `ndots` replaces ours. Our
 /// server is the only nameserver, whatever the manifest says: some resolvers query all in parallel and take the first
 /// reply, which could come from a server that does not know the service.
 pub fn resolv_conf(gateway: IpAddr, project: &ProjectName, naming: &Naming) -> String {
     let ours = [format!("{project}.{SERVICE_DOMAIN}"), SERVICE_DOMAIN.to_owned()];
     let search: Vec<&str> = ours.iter().chain(&naming.search).map(String::as_str).collect();
-    let options: Vec<&str> = ["ndots:1"].into_iter().chain(naming.options.iter().map(String::as_str)).collect();
+    // Each option only once: of two, glibc takes the last and musl the first.
+    let mut options = vec!["ndots:1"];
+    for option in naming.options.iter().flat_map(|text| text.split_whitespace()) {
+        options.retain(|earlier| earlier.split(':').next() != option.split(':').next());
+        options.push(option);
+    }
     format!("nameserver {gateway}\nsearch {}\noptions {}\n", search.join(" "), options.join(" "))
 }
 
@@ -47,7 +52,7 @@ mod tests {
             ..Naming::default()
         };
         let expected = "nameserver 10.210.3.1\nsearch shop.svc.cluster.local svc.cluster.local example.com\n\
-                        options ndots:1 timeout:3 ndots:2\n";
+                        options timeout:3 ndots:2\n";
         assert_eq!(resolv_conf(gateway, &project, &naming), expected, "ours first, and no other server");
     }
 }

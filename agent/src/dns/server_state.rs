@@ -44,7 +44,8 @@ impl ServerState {
 
 /// The host's own queries may come from any of its addresses, because Docker masquerades the bridge's address.
 fn is_of_this_host(address: IpAddr) -> bool {
-    std::net::UdpSocket::bind((address, 0)).is_ok()
+    // With `ip_nonlocal_bind` any address can be bound, but only one of this host can be connected from. Sends nothing.
+    std::net::UdpSocket::bind((address, 0)).and_then(|socket| socket.connect((address, super::PORT))).is_ok()
 }
 
 /// A random start for the round-robin order of records, so that it differs between restarts and sockets.

@@ -318,6 +318,13 @@ impl ContainerRuntime for DockerRuntime {
     ) -> Result<BoxStream<'static, Result<LogChunk, RuntimeError>>, RuntimeError> {
         self.log_stream(container_id, query).await
     }
+    async fn labelled_volumes(
+        &self,
+        cluster: proto::id::ClusterId,
+    ) -> Result<proto::label::LabelsByName, RuntimeError> {
+        self.volumes_of(cluster).await
+    }
+
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         self.volume_gone(name).await
     }

@@ -14,6 +14,7 @@ use futures_util::stream::BoxStream;
 use proto::assignment::{Assignment, NodeNetwork};
 use proto::cause::NOT_PULLED;
 use proto::id::{ClusterId, NodeId, TaskId};
+use proto::label::LabelsByName;
 use proto::needs::Lack;
 use proto::revision::{Epoch, Wall};
 use proto::spec::{ContainerSpec, HealthCheck, Hook};
@@ -260,6 +261,10 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
         container_id: &str,
         query: &LogQuery,
     ) -> Result<BoxStream<'static, Result<LogChunk, RuntimeError>>, RuntimeError>;
+    /// The volumes that were made for a cluster. A runtime without labels has none.
+    async fn labelled_volumes(&self, _: ClusterId) -> Result<LabelsByName, RuntimeError> {
+        Ok(LabelsByName::new())
+    }
     /// Removes a named volume. An absent volume is Ok; one in use is `Conflict`.
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError>;
 }

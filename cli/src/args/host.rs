@@ -81,6 +81,12 @@ pub enum ServerCommand {
     Promote(ServerNameArgs),
     /// Remove a server for good; refused if those that stay could not decide
     Remove(ServerNameArgs),
+    /// Save the cluster's state to a file, once or on a schedule
+    Backup(super::ServerBackupArgs),
+    /// After the loss of all servers: make this host the only one, from a backup
+    Restore(super::ServerRestoreArgs),
+    /// After the loss of the quorum: make this host's server the only one
+    Recover(super::ServerRecoverArgs),
 }
 
 #[derive(Debug, ClapArgs)]
@@ -104,6 +110,8 @@ pub enum ClusterCommand {
     Join(ClusterJoinArgs),
     /// Remove this host's programs, containers and cluster data; volumes stay
     Leave(ClusterLeaveArgs),
+    /// After a restore: list what runs on the nodes, and take it over as it is
+    Adopt(super::ClusterAdoptArgs),
     /// Show or change when tasks are replaced and moved
     Settings(ClusterSettingsArgs),
     /// Seal all secrets with a new key and forget the one before; run again, it goes on where it was
@@ -160,6 +168,9 @@ pub struct ClusterInitArgs {
     /// Print a line that makes the next hosts servers too, so many with this one; of 3 any one may be lost
     #[arg(long, value_name = "N", conflicts_with = "uses", value_parser = clap::value_parser!(u32).range(2..=32))]
     pub servers: Option<u32>,
+    /// All servers are lost and there is no backup: rebuild this node's cluster from what its nodes run
+    #[arg(long)]
+    pub adopt: bool,
     #[command(flatten)]
     pub host: HostArgs,
 }
@@ -172,6 +183,9 @@ pub struct ClusterJoinArgs {
     /// File with the join token, `-` for standard input [default: the variable WHERRY_TOKEN]
     #[arg(long, value_name = "FILE", env = "WHERRY_TOKEN_FILE", hide_env_values = true)]
     pub token_file: Option<PathBuf>,
+    /// Move the data of this host's server aside, and join as a new server
+    #[arg(long)]
+    pub reset_server: bool,
     /// Of a server: the address that other hosts reach it by [default: the one that leads to the servers]
     #[arg(long, value_name = "IP")]
     pub listen: Option<std::net::IpAddr>,

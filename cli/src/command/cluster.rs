@@ -15,13 +15,14 @@ use proto::peer::{AGENTS_PORT, StoredIdentity, with_port};
 use proto::states::NodeState;
 use proto::v1;
 
+use super::restore;
 use crate::args::{ClusterInitArgs, ClusterJoinArgs, ClusterSettingsArgs, HostArgs};
 use crate::client::Client;
 use crate::dev::checks;
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{AgentOptions, Layout, Role, ServerLocation, next_line};
 use crate::host::processes::{self, StartedProgram};
-use crate::host::{saved_flags, units};
+use crate::host::{agent_files, saved_flags, units};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::token_text;
@@ -82,7 +83,7 @@ async fn agent_flags(layout: &Layout, args: &HostArgs) -> Result<AgentOptions, F
     Ok(flags)
 }
 
-async fn check(args: &HostArgs) -> Result<(), Failure> {
+pub(super) async fn check(args: &HostArgs) -> Result<(), Failure> {
     checks::root("a host's agent", "run it with sudo, or as root")?;
     checks::network()?;
     checks::docker(args.docker.as_deref().unwrap_or(checks::DOCKER_DEFAULT)).await
@@ -90,17 +91,24 @@ async fn check(args: &HostArgs) -> Result<(), Failure> {
 
 pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit, Failure> {
     check(&args.host).await?;
-    let layout = mode(session, args.host.dir.as_deref()).layout();
-    let is_only_node = processes::id(&layout, Role::Server).is_none() && agent_identity(&layout).is_some();
+    let mode = mode(session, args.host.dir.as_deref());
+    let layout = mode.layout();
+    if args.adopt && processes::id(&layout, Role::Server).is_none() {
+        restore::rebuild(session, &mode).await?;
+    }
+    let is_node = agent_identity(&layout).is_some() || agent_files::assignments(&layout).is_some();
+    let is_only_node = processes::id(&layout, Role::Server).is_none() && is_node;
     if is_only_node || layout.server.join(JOINED_AS_SERVER).exists() {
         let again = format!("`wherry cluster join SERVER{}` starts or upgrades it", dir_flag(&args.host));
-        return Err(has_joined("a cluster", &args.host).hint(again));
+        let failure = has_joined("a cluster", &args.host).hint(again);
+        return Err(if is_only_node { restore::offer(&layout, failure) } else { failure });
     }
-    // A reserved documentation address (RFC 5737), so the default route applies.
-    let listen = own_address(args.listen, "192.0.2.1:9")?;
+    let listen = default_address(args.listen)?;
     let program = start_both(session, &args.host, listen, &[], None).await?;
-    let (kind, uses) = args.servers.map_or(("agent", args.uses), |servers| ("server", servers - 1));
     let client = Client::connect(&layout.api_socket()).await?;
+    let missing = client.adoption().await.ok().filter(|adoption| adoption.paused).map(|adoption| adoption.missing);
+    let nodes = args.uses.max(missing.as_ref().map_or(0, |nodes| u32::try_from(nodes.len()).unwrap_or(0)));
+    let (kind, uses) = args.servers.map_or(("agent", nodes), |servers| ("server", servers - 1));
     let made = client
         .create_token(v1::CreateTokenRequest {
             kind: kind.to_owned(),
@@ -114,6 +122,11 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
             .hint("stop it, and run `ctl cluster init` again; its data and containers stay"));
     }
     let ctl = local_ctl(&args.host, &layout);
+    if let Some(missing) = missing {
+        let first =
+            if missing.is_empty() { String::new() } else { format!("join {} again, then ", missing.join(", ")) };
+        session.terminal.say(&format!("next: {first}run `{ctl} cluster adopt`"));
+    }
     let times = if uses == 1 { "once".to_owned() } else { format!("{uses} times") };
     let note =
         format!("the next host pastes this line, {times}, within the hour; `{ctl} token create {kind}` makes more");
@@ -125,7 +138,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
 
 /// Starts a server and its agent, and waits for their node. The server joins `servers`, or makes a cluster if there are
 /// none. Returns the program file.
-async fn start_both(
+pub(super) async fn start_both(
     session: &mut Session,
     host: &HostArgs,
     listen: IpAddr,
@@ -172,6 +185,11 @@ async fn start_both(
 }
 
 async fn own_node_ready(layout: &Layout) -> Result<(), String> {
+    // No node is ready before it is adopted.
+    let adoption = Client::connect(&layout.api_socket()).await.map_err(|e| e.to_string())?.adoption().await;
+    if adoption.is_ok_and(|a| !a.waiting.is_empty() || a.paused && agent_files::assignments(layout).is_none()) {
+        return Ok(());
+    }
     let client = Client::of_ready_node(&layout.api_socket()).await?;
     let (nodes, id) =
         (client.snapshot("", 0).await.map_err(|e| e.to_string())?.nodes, processes::id(layout, Role::Agent));
@@ -194,7 +212,7 @@ fn dir_flag(host: &HostArgs) -> String {
 }
 
 /// The command that reaches the server of this host. With `--dir` nothing is installed, and the socket is elsewhere.
-fn local_ctl(host: &HostArgs, layout: &Layout) -> String {
+pub(super) fn local_ctl(host: &HostArgs, layout: &Layout) -> String {
     match (&host.dir, processes::program()) {
         (Some(_), Ok(program)) => format!("{} --socket {}", called(&program), layout.api_socket().display()),
         _ => "ctl".to_owned(),
@@ -218,7 +236,15 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
     let layout = mode.layout();
     let cluster = agent_identity(&layout).and_then(|identity| identity.cluster().ok());
     if given.as_ref().zip(cluster).is_some_and(|(token, cluster)| token.cluster != cluster) {
-        return Err(has_joined("another cluster", &args.host));
+        return Err(has_joined("another cluster", &args.host)
+            .hint("if that one has lost all servers, `wherry cluster init --adopt` here keeps what runs"));
+    }
+    if args.reset_server {
+        restore::reset(session, &mode, given.as_ref()).await?;
+    }
+    let authority = agent_identity(&layout).and_then(|identity| identity.authority().ok());
+    if given.as_ref().zip(authority).is_some_and(|(token, authority)| !token.pins(&authority)) {
+        restore::forget_certificate(&layout)?;
     }
     // A server that was started by hand beside an agent of `join` is left alone.
     let has_server = processes::id(&layout, Role::Server).is_some() && layout.server.join(JOINED_AS_SERVER).exists();
@@ -252,10 +278,10 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
             let is_accepted = || {
                 agent_identity(&layout).is_some_and(|own| given.as_ref().is_none_or(|token| token.id == own.token()))
             };
+            let mut line = layout.agent_words(&location, &agent_flags(&layout, &args.host).await?);
             if !is_accepted() {
                 processes::end(&layout, Role::Agent).await?;
             }
-            let mut line = layout.agent_words(&location, &agent_flags(&layout, &args.host).await?);
             if let Some(file) = token_file(session, args, &layout, token.as_deref())? {
                 line.extend(["--token-file".into(), file.into()]);
             }
@@ -326,6 +352,11 @@ async fn wait_ready(layout: &Layout) -> Result<(), Failure> {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+}
+
+pub(super) fn default_address(given: Option<IpAddr>) -> Result<IpAddr, Failure> {
+    // A reserved documentation address (RFC 5737), so the default route applies.
+    own_address(given, "192.0.2.1:9")
 }
 
 /// The address that was `given`, or else this host's on the route `towards` an address. Sends no packet.

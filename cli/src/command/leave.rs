@@ -4,7 +4,7 @@
 
 use std::io::ErrorKind;
 
-use proto::assignment::{AssignmentSet, Desired};
+use proto::assignment::Desired;
 use proto::states::ServerRole;
 
 use super::cluster::{Mode, mode};
@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::dev::{self, checks};
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{Layout, Role};
-use crate::host::{processes, units};
+use crate::host::{agent_files, processes, units};
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit, Failure> {
@@ -66,11 +66,11 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     Ok(Exit::Done)
 }
 
-/// Reads the agent's last assignments, which follow a line with their checksum. What cannot be understood counts as tasks.
+/// Assignments that cannot be understood count as tasks.
 fn has_tasks(layout: &Layout) -> bool {
-    let Ok(text) = std::fs::read_to_string(layout.agent.join("assignments.json")) else { return false };
-    let set = text.split_once('\n').and_then(|(_, json)| serde_json::from_str::<AssignmentSet>(json).ok());
-    set.is_none_or(|set| set.tasks.values().any(|task| task.desired != Desired::Stop))
+    let set = agent_files::assignments(layout);
+    layout.agent.join(agent_files::ASSIGNMENTS).exists()
+        && set.is_none_or(|set| set.tasks.values().any(|task| task.desired != Desired::Stop))
 }
 
 /// Has this host's own server take the host out of the cluster.

@@ -1,7 +1,9 @@
 //! One module per command. Each takes the session and its arguments, and returns an exit code or a failure.
 
+pub mod adopt;
 pub mod apply;
 pub mod audit;
+pub mod backup;
 pub mod check;
 pub mod cluster;
 pub mod completion;
@@ -25,6 +27,7 @@ pub mod plan;
 pub mod port_forward;
 mod previous_logs;
 pub mod readiness;
+pub mod restore;
 pub mod rollout;
 pub mod rotate_key;
 pub mod run;

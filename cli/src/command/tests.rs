@@ -115,7 +115,7 @@ error: the project was refused
 #[tokio::test]
 async fn a_change_is_resent_under_its_request_id() {
     let mut world = empty_world();
-    world.script(|s| s.refusals.extend([Status::unavailable("no leader"), Status::unavailable("no leader")]));
+    world.script(|s| s.refusals.extend([Status::unavailable("no leader"), Status::deadline_exceeded("unknown")]));
     assert_eq!(world.ctl("apply").await, 0, "{}", world.err.text());
     let ids: Vec<v1::RequestId> = world.script(|s| s.applies.iter().map(|(id, _)| *id).collect());
     assert_eq!(ids.len(), 3);
@@ -125,7 +125,7 @@ async fn a_change_is_resent_under_its_request_id() {
 #[tokio::test]
 async fn an_unknown_outcome_is_its_own_exit_code() {
     let mut world = empty_world();
-    world.script(|s| s.refusals.push_back(Status::deadline_exceeded("unknown outcome")));
+    world.script(|s| s.refusals.extend(["unknown outcome"; 2].map(Status::deadline_exceeded)));
     assert_eq!(world.ctl("apply").await, Exit::TimedOut.code());
     assert!(world.err.text().contains("it is safe to retry"), "{}", world.err.text());
 }

@@ -75,7 +75,7 @@ pub async fn begin(
     words: &[std::ffi::OsString],
 ) -> Result<StartedProgram, Failure> {
     if let Some(process) = running(layout, role) {
-        if is_from(process, program) {
+        if is_from(process, program) && (role == Role::Server || has_same_servers(process, words)) {
             return Ok(StartedProgram::Runs);
         }
         stop(layout, role, process).await?;
@@ -95,6 +95,27 @@ pub async fn begin(
     let pid_file = layout.pid_file(role);
     std::fs::write(&pid_file, format!("{}\n", child.id())).map_err(|e| trouble("write", &pid_file, &e))?;
     Ok(StartedProgram::Started(child))
+}
+
+/// Whether a running agent was told the same servers. After a restore they may be on other hosts.
+fn has_same_servers(process: i32, words: &[std::ffi::OsString]) -> bool {
+    let line = std::fs::read_to_string(format!("/proc/{process}/cmdline")).unwrap_or_default();
+    let wanted = words.iter().skip_while(|word| *word != "--join").nth(1).and_then(|word| word.to_str());
+    line.split('\0').skip_while(|word| *word != "--join").nth(1) == wanted
+}
+
+/// Runs a subcommand of `orchestrator` on the stopped server's files. Returns what it says.
+pub fn prepare_server(layout: &Layout, words: &[&std::ffi::OsStr]) -> Result<String, Failure> {
+    let program = program()?;
+    let output =
+        Command::new(&program).arg0(Role::Server.program()).args(layout.server_words(None)).args(words).output();
+    let output = output.map_err(|e| trouble("start", &program, &e))?;
+    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    match said.split_once("error: ") {
+        _ if output.status.success() => Ok(said),
+        Some((_, cause)) => Err(Failure::refused(cause)),
+        None => Err(Failure::refused(format!("the orchestrator ended ({})", output.status)).lines([said])),
+    }
 }
 
 /// The id of this host's node or server, if it has one.
@@ -206,6 +227,13 @@ pub fn enable(units: &[&str]) -> Result<(), Failure> {
     run(systemctl(&["enable"]))?;
     // `restart` instead of `start`, so that a running unit picks up a new version.
     run(systemctl(&["restart"]))
+}
+
+/// Stops the server's unit, if it is installed.
+pub fn stop_server_unit() -> Result<(), Failure> {
+    let mut command = Command::new("systemctl");
+    command.args(["stop", "wherry-server"]);
+    if Path::new(super::units::SERVER_UNIT).is_file() { run(command) } else { Ok(()) }
 }
 
 /// Stops and disables all systemd units.

@@ -9,9 +9,11 @@ use proto::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::model::RecoveryStep;
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
+use super::state::versions::RECOVERY;
 use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, IMAGES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
 };
@@ -165,6 +167,10 @@ pub enum Command {
     RenewLeases { node: NodeId },
     /// Only records the event that a server has become the leader.
     NoteLeader { id: ServerId },
+    /// Only records the event that a server's State differs from the others' after this log entry.
+    NoteMismatch { id: ServerId, index: u64 },
+    /// A step on the way from a backup to a working cluster.
+    Recover { step: RecoveryStep },
     /// An operator acts on a volume.
     ChangeVolume { volume: VolumeKey, action: VolumeAction },
 }
@@ -218,6 +224,9 @@ impl Command {
             Command::ChangeLifecycle { .. } | Command::Run { .. } => LIFECYCLE,
             Command::PutToken { token: Token { grant: Grant::Program { .. }, .. } } => PROGRAM_TOKENS,
             Command::SettleImage { .. } => IMAGES,
+            // It leaves one server, and so raises the version itself.
+            Command::Recover { step: RecoveryStep::Restore { .. } } => FIRST_VERSION,
+            Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {
                 SLOT_VOLUMES

@@ -6,6 +6,7 @@
 //! `leader` (reconcile, next_deadline), `dispatcher` and `api` (derived views).
 
 pub mod admission;
+pub mod adoption;
 pub mod affected_nodes;
 pub mod assignment;
 pub mod command;

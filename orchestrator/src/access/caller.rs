@@ -44,6 +44,13 @@ pub fn removed(state: &State, node: NodeId) -> Status {
     status
 }
 
+/// The error for a server from before a restore. It makes that server stop for good.
+fn replaced(server: &Subject) -> Status {
+    let mut status = Status::unauthenticated(format!("{server} is from before the cluster was restored"));
+    status.metadata_mut().insert(proto::SERVER_REPLACED, MetadataValue::from_static("1"));
+    status
+}
+
 // === impl Caller ===
 
 impl Caller {
@@ -63,6 +70,9 @@ impl Caller {
             )));
         }
         if let Subject::Server(id) = subject {
+            if name.epoch < state.epoch() {
+                return Err(replaced(subject));
+            }
             return hears(state, *id, call).map(|()| Caller::Server(*id));
         }
         let known = state.identity(subject).ok_or_else(|| unknown(state, subject))?;

@@ -99,6 +99,7 @@ calls! {
         FetchBlob            No  Own No  No  No  No  Leader;
         PushLog              No  Own No  No  No  No  LeaderStream;
         FindUnusedImages     No  Own No  No  No  No  Leader;
+        ReportInventory      No  Own No  No  No  No  Leader;
     }
     "wherry.v1.Control" {
         GetVersion           No  No  Yes Yes Yes No  Leader       GetVersionRequest       |_| Nothing;
@@ -151,6 +152,11 @@ calls! {
         GetUsage             No  No  Yes Own Own No  Leader       GetUsageRequest         |r| Filter(&mut r.project);
         GetPreviousLogs      No  No  Yes Own Own No  Leader       GetPreviousLogsRequest  |r| projects(&r.targets);
     }
+    "wherry.v1.Recovery" {
+        Backup               No  No  Yes No  No  No  LeaderWatch  BackupRequest           |_| Nothing;
+        GetAdoption          No  No  Yes No  No  No  Leader       GetAdoptionRequest      |_| Nothing;
+        Adopt                No  No  Yes No  No  No  Leader       AdoptRequest            |_| Nothing;
+    }
     "wherry.v1.AgentStreams" {
         Serve                No  Own No  No  No  No  LeaderStream;
     }
@@ -163,6 +169,7 @@ calls! {
         Propose              Yes No  No  No  No  No  Here;
         Announce             Yes No  No  No  No  No  Leader;
         FetchSealingKey      Yes No  No  No  No  No  Here;
+        ExchangeStateHashes  Yes No  No  No  No  No  Here;
     }
     "grpc.health.v1.Health" {
         Check                No  No  Yes Yes Yes No  Here;

@@ -17,6 +17,7 @@ mod many;
 pub mod metrics;
 mod nodes;
 mod plan;
+mod recovery;
 mod refusal;
 mod rollout;
 mod rotation;

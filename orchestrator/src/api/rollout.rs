@@ -95,6 +95,7 @@ fn origin_words(origin: &Origin) -> String {
         Origin::Applied => "applied".to_owned(),
         Origin::Restarted { .. } => "restarted".to_owned(),
         Origin::Scaled { service, replicas } => format!("{service} scaled to {replicas}"),
+        Origin::Adopted => "adopted".to_owned(),
         Origin::ServiceDeleted { service } => format!("{service} deleted"),
         Origin::Undone { service, to } => format!("{service} undone to release {to}"),
         Origin::RolledBack { of, to, .. } => format!("release {of} rolled back to {to}"),

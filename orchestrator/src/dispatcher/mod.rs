@@ -4,6 +4,7 @@
 
 pub mod delivery_state;
 mod deregistration;
+mod inventory;
 mod session;
 pub mod sessions;
 mod streams;
@@ -245,6 +246,15 @@ impl Agents for Dispatcher {
         }
         let content = self.inner.unsealed(&digest)?;
         Ok(Response::new(v1::FetchBlobResponse { kind: blob.kind.into(), content: content.to_vec() }))
+    }
+
+    async fn report_inventory(
+        &self,
+        request: Request<v1::Inventory>,
+    ) -> Result<Response<v1::ReportInventoryResponse>, Status> {
+        let call = CallContext::of(request.extensions())?;
+        inventory::take(&self.inner.raft, call.caller(), request.into_inner()).await?;
+        Ok(Response::new(v1::ReportInventoryResponse {}))
     }
 
     async fn find_unused_images(

@@ -122,6 +122,7 @@ async fn greet(door: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<N
     if state.was_node_removed(node) {
         return Err(access::removed(&state, node));
     }
+    super::inventory::admit(&state, node, &theirs)?;
     if state.node(node).is_some_and(|known| *known.info == info) {
         return Ok(node);
     }

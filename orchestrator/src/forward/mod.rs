@@ -78,6 +78,14 @@ impl Forward {
         Status::unavailable("another server leads now; ask again")
     }
 
+    /// Asks the leader at `address`, for as long as it leads.
+    async fn ask(&self, address: &str, request: &relay::BufferedRequest) -> Result<Response<Body>, String> {
+        tokio::select! {
+            answer = relay::ask(&self.peers, address, request.for_another()) => answer,
+            status = self.clone().replaced(address.to_owned()) => Err(status.message().to_owned()),
+        }
+    }
+
     /// Resolves when this server does not lead in this term any more.
     async fn no_longer(self, term: RaftTerm) -> Status {
         let mut leadership = self.leadership.clone();
@@ -186,7 +194,7 @@ where
                 }
                 response
             }
-            Ok(Leader::There(address)) => match relay::ask(&forward.peers, &address, kept.for_another()).await {
+            Ok(Leader::There(address)) => match forward.ask(&address, &kept).await {
                 Ok(response) => response,
                 Err(problem) => {
                     if Instant::now() + AGAIN >= end {

@@ -20,6 +20,9 @@ use crate::raft::{Clock, PeerIdentity, Peers, ProposeError, RaftHandle};
 /// Pause before a proposal that failed is made again.
 const AGAIN: Duration = Duration::from_millis(200);
 
+/// How often the wall clock is read while a renewal is awaited.
+const CLOCK_CHECK: Duration = Duration::from_secs(10);
+
 /// Provides the cluster's CA once this server has received and decrypted it.
 #[derive(Debug, Clone)]
 pub struct AuthorityWatch(watch::Receiver<Option<Arc<Authority>>>);
@@ -150,7 +153,7 @@ impl CertificateRenewal {
             let mut pause = if is_given { Duration::ZERO } else { renewal(self.life) };
             loop {
                 tokio::select! {
-                    () = tokio::time::sleep(pause) => {}
+                    () = sleep_by_wall_clock(&*self.clock, pause) => {}
                     () = stop.cancelled() => return,
                     () = sender.closed() => return,
                 }
@@ -202,4 +205,44 @@ pub fn ends(now: Wall, life: Duration) -> Wall {
 fn renewal(life: Duration) -> Duration {
     let random = getrandom::u32().unwrap_or(u32::MAX / 2);
     life.mul_f64(0.4 + 0.2 * f64::from(random) / f64::from(u32::MAX))
+}
+
+/// A certificate also ages while the host is suspended, when timers stand still. Ends early if the clock is set back,
+/// since the certificate may then not be valid yet.
+async fn sleep_by_wall_clock(clock: &dyn Clock, pause: Duration) {
+    let begun = clock.wall();
+    while let Some(passed) = clock.wall().0.checked_sub(begun.0).map(Duration::from_millis)
+        && passed < pause
+    {
+        tokio::time::sleep((pause - passed).min(CLOCK_CHECK)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use tokio::time::timeout;
+
+    impl Clock for AtomicU64 {
+        fn monotonic_ms(&self) -> u64 {
+            0
+        }
+
+        fn wall(&self) -> Wall {
+            Wall(self.load(Ordering::Relaxed))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_is_due_after_a_suspend_and_after_the_clock_is_set_back() {
+        const DAY_MS: u64 = 86_400_000;
+        for day in [116, 99] {
+            let clock = AtomicU64::new(100 * DAY_MS);
+            let mut due = std::pin::pin!(sleep_by_wall_clock(&clock, Duration::from_millis(15 * DAY_MS)));
+            assert!(timeout(2 * CLOCK_CHECK, &mut due).await.is_err());
+            clock.store(day * DAY_MS, Ordering::Relaxed);
+            assert!(timeout(2 * CLOCK_CHECK, due).await.is_ok(), "on day {day}");
+        }
+    }
 }

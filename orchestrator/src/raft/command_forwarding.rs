@@ -93,8 +93,9 @@ impl CommandForwarder {
                 continue;
             };
             let (transport, meter, timeout) = (self.transport.clone(), self.meter.clone(), self.timeout);
+            let leadership = self.leadership.clone();
             tokio::spawn(async move {
-                pass(&*transport, &leader, waiting, timeout, &meter).await;
+                pass(&*transport, &leader, leadership, waiting, timeout, &meter).await;
                 drop(permit);
             });
         }
@@ -104,13 +105,23 @@ impl CommandForwarder {
 async fn pass(
     transport: &dyn Transport,
     leader: &Peer,
+    mut leadership: watch::Receiver<Leadership>,
     waiting: Vec<PendingCommand>,
     timeout: Duration,
     meter: &Meter,
 ) {
     let commands = waiting.len();
     let passed = ForwardedCommands { commands: waiting.iter().map(ForwardedCommand::from).collect() };
-    match transport.propose(leader, passed, timeout).await {
+    // A leader that is cut off closes no connection. What can be sent again does not wait for it.
+    let is_replaced = |now: &Leadership| now.leading().is_some() || now.leader().is_some_and(|new| new.id != leader.id);
+    let replaced = async { leadership.wait_for(is_replaced).await.is_ok() };
+    let answer = tokio::select! {
+        answer = transport.propose(leader, passed, timeout) => answer,
+        true = replaced, if waiting.iter().all(|one| one.is_recognised) => {
+            Err(TransportError::Unreachable { to: leader.id, cause: "another server leads now".to_owned() })
+        }
+    };
+    match answer {
         Ok(became) if became.each.len() == commands => {
             meter.count_passed_on(commands as u64);
             for (waiting, became) in waiting.into_iter().zip(became.each) {

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::error::RaftError;
 use crate::disk;
 
-const LOCK_FILE: &str = "lock";
+pub(super) const LOCK_FILE: &str = "lock";
 
 /// A data directory that this process alone uses.
 #[derive(Debug)]

@@ -91,8 +91,8 @@ pub enum RaftError {
     Stopped,
 }
 
-const REPLACE_SERVER: &str = "Restore this data directory from a backup, or remove the server from the cluster, \
-    empty the directory and join it again";
+const REPLACE_SERVER: &str = "Restore a backup if this was the only server (`wherry server restore`); else remove the \
+    server from the cluster and join it again (`wherry cluster join --reset-server`)";
 
 impl RaftError {
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RaftError {

@@ -22,7 +22,7 @@ impl Fault {
         self.0.send_if_modified(|first| {
             let is_first = first.is_none();
             if is_first {
-                tracing::error!(%cause, "storage error; the Raft log is stopping");
+                tracing::error!(%cause, "the Raft log is stopping");
                 *first = Some(cause.clone());
             }
             is_first

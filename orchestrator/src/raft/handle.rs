@@ -32,6 +32,7 @@ use super::network::Transport;
 use super::options::Timing;
 use super::peer::Peer;
 use super::peer_door::{PeerDoor, PeerError};
+use super::state_machine::Checkpoints;
 use super::type_config::{Applied, Encoded, Proposed, Raft};
 use super::wire::{ForwardError, ForwardedCommand, ForwardedCommands, ForwardedOutcomes, Requester, pack, unpack};
 use crate::engine::model::Asker;
@@ -56,6 +57,7 @@ pub(super) struct Inner {
     pub(super) id: ServerId,
     pub(super) raft: Raft,
     pub(super) state: watch::Receiver<Arc<State>>,
+    pub(super) checkpoints: watch::Receiver<Checkpoints>,
     pub(super) saved: watch::Receiver<Revision>,
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) proposals: mpsc::Sender<Proposal>,
@@ -105,6 +107,8 @@ pub struct RaftMetrics {
     pub quorum_ack_age_ms: Option<u64>,
     /// The number of commands forwarded to a leader and answered.
     pub passed_on: u64,
+    /// The number of servers whose State differs from that of this one.
+    pub state_mismatches: u64,
     pub sync: SyncLatency,
 }
 
@@ -322,6 +326,20 @@ impl RaftHandle {
         self.0.saved.clone()
     }
 
+    pub fn checkpoints(&self) -> Checkpoints {
+        self.0.checkpoints.borrow().clone()
+    }
+
+    /// Sets `RaftMetrics::state_mismatches`.
+    pub fn set_state_mismatches(&self, servers: u64) {
+        self.0.meter.state_mismatches.store(servers, Ordering::Relaxed);
+    }
+
+    /// Writes nothing more, and makes `lost` resolve with this cause.
+    pub fn halt(&self, cause: &str) {
+        self.0.fault.report(cause);
+    }
+
     /// Whether this server leads.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.0.leadership.clone()
@@ -363,6 +381,7 @@ impl RaftHandle {
             purged: m.purged.map(|id| id.index),
             quorum_ack_age_ms: m.millis_since_quorum_ack,
             passed_on: self.0.meter.passed_on(),
+            state_mismatches: self.0.meter.state_mismatches.load(Ordering::Relaxed),
             sync: self.0.meter.sync_latency(),
         }
     }

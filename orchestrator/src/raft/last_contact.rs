@@ -26,6 +26,12 @@ impl LastContact {
         *held(&self.0) = Instant::now();
     }
 
+    /// Lets the election timer run out so much sooner.
+    pub(super) fn backdate(&self, by: Duration) {
+        let mut last = held(&self.0);
+        *last = last.checked_sub(by).unwrap_or(*last);
+    }
+
     /// Time since the last contact.
     pub(super) fn silence(&self) -> Duration {
         held(&self.0).elapsed()

@@ -99,6 +99,7 @@ impl LogStore {
         disk::create_private_dir(dir).map_err(RaftError::io("create", dir))?;
         let (mark, reached) = SyncMarker::open(dir).map_err(RaftError::io("open the log's sync marker in", dir))?;
         prepare(dir)?;
+        disk::drop_cached_pages(&dir.join(DATABASE_FILE)).map_err(RaftError::io("sync the log in", dir))?;
         let store = Store {
             database: open_database(dir)?,
             mark,
@@ -121,6 +122,11 @@ impl LogStore {
     /// Writes the id, durably. Blocks.
     pub(super) fn set_server_id(&self, id: ServerId) -> Result<(), RaftError> {
         self.store.write(|tables| tables.put(SERVER_ID, &id.0)).map_err(RaftError::io("write", &self.store.dir))
+    }
+
+    /// All entries from this index on, committed or not. Blocks.
+    pub(super) fn entries_from(&self, index: u64) -> Result<Vec<Entry>, RaftError> {
+        self.store.read(index, u64::MAX, usize::MAX)
     }
 
     /// Index of the last entry removed by compaction.

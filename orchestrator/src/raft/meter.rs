@@ -30,6 +30,7 @@ pub(super) struct Meter {
     alarm_above: Duration,
     appended_bytes: AtomicU64,
     passed_on: AtomicU64,
+    pub(super) state_mismatches: AtomicU64,
     syncs: Mutex<Syncs>,
 }
 
@@ -43,7 +44,13 @@ struct Syncs {
 impl Meter {
     /// `alarm_above`: an append slower than this endangers the heartbeat.
     pub(super) fn new(alarm_above: Duration) -> Meter {
-        Meter { alarm_above, appended_bytes: AtomicU64::new(0), passed_on: AtomicU64::new(0), syncs: Mutex::default() }
+        Meter {
+            alarm_above,
+            appended_bytes: AtomicU64::new(0),
+            passed_on: AtomicU64::new(0),
+            state_mismatches: AtomicU64::new(0),
+            syncs: Mutex::default(),
+        }
     }
 
     pub(super) fn count_bytes(&self, bytes: u64) {

@@ -15,6 +15,7 @@
 //! Applying an entry has no side effects, and this module decides nothing about services, nodes or tasks. Called by
 //! `server` (open), `api` and `dispatcher` (propose, state), `leader` (leadership, propose).
 
+mod bulk_append;
 mod clock;
 mod codec;
 mod command_forwarding;
@@ -32,6 +33,7 @@ mod members;
 mod memory;
 mod meter;
 mod network;
+mod offline;
 mod opening;
 mod options;
 mod peer;
@@ -62,11 +64,13 @@ pub use members::Follower;
 pub use memory::MemoryNetwork;
 pub use meter::SyncLatency;
 pub use network::{NoPeers, Transport, TransportError};
+pub use offline::OfflineLog;
 pub use options::{RaftOptions, SnapshotRule, Timing};
 pub use peer::Peer;
 pub use peer_door::{PeerDoor, PeerError};
 pub use peers::{PeerIdentity, Peers};
 pub use snapshot_file::SnapshotFile;
+pub use state_machine::Checkpoints;
 pub use type_config::{Applied, Batch, Encoded, TypeConfig};
 pub use understand::{Stored, understand};
 pub use wire::{ForwardError, ForwardedCommand, ForwardedCommands, ForwardedOutcomes, PreVote, Requester};

@@ -14,6 +14,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use openraft::{BasicNode, OptionalSend, RaftNetwork, RaftNetworkFactory};
 use proto::id::ServerId;
 
+use super::bulk_append::{BulkAppend, is_bulk};
 use super::last_contact::Answers;
 use super::peer::Peer;
 use super::type_config::{Snapshot, TypeConfig, Vote};
@@ -61,6 +62,11 @@ pub trait Transport: Debug + Send + Sync + 'static {
 
     /// Leadership transfer: asks the peer to start an election now.
     async fn take_lead(&self, to: &Peer, timeout: Duration) -> Result<(), TransportError>;
+
+    /// Whether the peer's host says that nothing listens there: its process has ended.
+    async fn is_down(&self, _: &Peer, _: Duration) -> bool {
+        false
+    }
 
     /// Forwards commands to the leader.
     async fn propose(&self, to: &Peer, _: ForwardedCommands, _: Duration) -> Result<ForwardedOutcomes, TransportError> {
@@ -126,6 +132,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             to: Peer { id: ServerId(target), address: node.addr.clone() },
             transport: self.transport.clone(),
             answers: self.answers.clone(),
+            bulk: BulkAppend::default(),
         }
     }
 }
@@ -133,6 +140,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// openraft's client for one peer.
 #[derive(Debug)]
 pub(super) struct Connection {
+    bulk: BulkAppend,
     to: Peer,
     transport: Arc<dyn Transport>,
     answers: Answers,
@@ -157,7 +165,10 @@ impl RaftNetwork<TypeConfig> for Connection {
         message: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcFailure> {
-        let answer = self.transport.append_entries(&self.to, message, option.hard_ttl()).await;
+        let answer = match is_bulk(&message) {
+            true => self.bulk.send(&self.transport, &self.to, message, option.hard_ttl()).await,
+            false => self.transport.append_entries(&self.to, message, option.hard_ttl()).await,
+        };
         self.noted(answer).map_err(Into::into)
     }
 

@@ -103,7 +103,7 @@ impl RaftHandle {
             on_disk.await.map_err(|e| RaftError::Fatal { cause: e.to_string() })??;
         let saved = snapshots.saved();
         let machine = StateMachine::new(snapshots.clone(), begin, fault.clone());
-        let state = machine.subscribe();
+        let (state, checkpoints) = (machine.subscribe(), machine.checkpoints());
         let answers = Answers::none();
         let network = Network { transport: options.transport.clone(), answers: answers.clone() };
         let raft = Raft::new(id.0, config, network, store.clone(), machine)
@@ -128,13 +128,8 @@ impl RaftHandle {
         };
         let follow = leadership::follow(raft.clone(), state.clone(), options.clock.clone(), leading);
         let heard = LastContact::now();
-        let door = PeerDoor {
-            id,
-            raft: raft.clone(),
-            log: store.reach(),
-            heard: heard.clone(),
-            lease: options.timing.lease(),
-        };
+        let door =
+            PeerDoor { id, raft: raft.clone(), log: store.reach(), heard: heard.clone(), timing: options.timing };
         let elections = pre_vote::follow(raft.clone(), options.transport.clone(), store.reach(), heard, options.timing);
         let open = OpenResources {
             pre_vote: tokio::spawn(elections),
@@ -155,6 +150,7 @@ impl RaftHandle {
             raft,
             state,
             saved,
+            checkpoints,
             leadership,
             proposals,
             passing,

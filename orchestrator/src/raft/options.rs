@@ -11,15 +11,15 @@ use proto::id::ServerId;
 use super::clock::{Clock, SystemClock};
 use super::network::{NoPeers, Transport};
 
-/// Milliseconds between a leader's heartbeats. An append with its sync must stay below it.
+/// openraft's `heartbeat_interval`: how long it waits for an answer. An idle leader sends one only each `Timing::tick_ms`.
 pub const HEARTBEAT_MS: u64 = 200;
 /// Leader lease: after hearing from the leader, voters reject other candidates for this long. It is short because a
 /// leadership transfer must wait it out; needless elections are prevented by the election timeout below.
 pub const LEASE_MS: u64 = 250;
 /// Minimum election timeout.
-pub const PATIENCE_MIN_MS: u64 = 600;
+pub const PATIENCE_MIN_MS: u64 = 550;
 /// Maximum election timeout. The timeout is random each time, to avoid split votes.
-pub const PATIENCE_MAX_MS: u64 = 900;
+pub const PATIENCE_MAX_MS: u64 = 750;
 /// Maximum delay before retrying a failed election.
 pub const AGAIN_MAX_MS: u64 = 400;
 /// Entries after which a snapshot is taken.
@@ -75,20 +75,33 @@ pub struct Timing {
 
 impl Default for Timing {
     fn default() -> Self {
-        Timing {
-            heartbeat_ms: HEARTBEAT_MS,
-            lease_ms: LEASE_MS,
-            patience_min_ms: PATIENCE_MIN_MS,
-            patience_max_ms: PATIENCE_MAX_MS,
-        }
+        Timing::DEFAULT
     }
 }
 
 // === impl Timing ===
 
 impl Timing {
+    pub const DEFAULT: Timing = Timing {
+        heartbeat_ms: HEARTBEAT_MS,
+        lease_ms: LEASE_MS,
+        patience_min_ms: PATIENCE_MIN_MS,
+        patience_max_ms: PATIENCE_MAX_MS,
+    };
+
     pub fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
+    }
+
+    /// Time between an idle leader's heartbeats: openraft sends them on a tick of one and a half intervals.
+    pub const fn tick_ms(&self) -> u64 {
+        self.heartbeat_ms * 3 / 2
+    }
+
+    /// How long pre-votes are rejected after contact with a leader: until its next heartbeat is overdue. Below the
+    /// election timeout, so that it does not delay a failover.
+    pub const fn pre_vote_lease_ms(&self) -> u64 {
+        self.tick_ms() + self.heartbeat_ms
     }
 
     /// A random election timeout.

@@ -13,6 +13,7 @@ use tokio_stream::{Stream, StreamExt};
 use super::last_contact::LastContact;
 use super::log_store::Reach;
 use super::network::TransportError;
+use super::options::Timing;
 use super::snapshot_file::SnapshotFile;
 use super::type_config::{Raft, Snapshot, TypeConfig, Vote};
 use super::wire::{Described, PreVote, WireError, pack, unpack};
@@ -30,8 +31,7 @@ pub struct PeerDoor {
     pub(super) raft: Raft,
     pub(super) log: Reach,
     pub(super) heard: LastContact,
-    /// How long to reject pre-votes after hearing from the leader.
-    pub(super) lease: Duration,
+    pub(super) timing: Timing,
 }
 
 /// Why an RPC from another server was rejected.
@@ -79,13 +79,14 @@ impl PeerDoor {
 
     /// Answers a pre-vote: yes if there is no live leader and the candidate's log is at least as new as ours.
     pub async fn would_vote(&self, question: PreVote) -> Result<bool, TransportError> {
+        let lease_ms = self.timing.pre_vote_lease_ms();
         let leads = {
             let metrics = self.raft.metrics();
             let m = metrics.borrow();
-            let quorum_is_fresh = m.millis_since_quorum_ack.is_none_or(|ms| u128::from(ms) < self.lease.as_millis());
+            let quorum_is_fresh = m.millis_since_quorum_ack.is_none_or(|ms| ms < lease_ms);
             m.state == ServerState::Leader && quorum_is_fresh
         };
-        if leads || self.heard.silence() < self.lease {
+        if leads || self.heard.silence() < Duration::from_millis(lease_ms) {
             return Ok(false);
         }
         Ok(question.last >= self.log.last())
@@ -99,7 +100,7 @@ impl PeerDoor {
             let cause = format!("server {from} does not lead this server and cannot hand over leadership");
             return Err(TransportError::Unreachable { to: self.id, cause });
         }
-        tokio::time::sleep((self.lease + LEASE_MARGIN).saturating_sub(self.heard.silence())).await;
+        tokio::time::sleep((self.timing.lease() + LEASE_MARGIN).saturating_sub(self.heard.silence())).await;
         for attempt in 1..=ATTEMPTS {
             self.raft.trigger().elect().await.map_err(|e| self.stopped(e))?;
             // Each attempt voids the votes of the one before, so busy voters need more time.

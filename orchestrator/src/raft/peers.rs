@@ -1,4 +1,4 @@
-//! The gRPC/TLS transport between servers. Snapshots use a separate connection so that they do not delay heartbeats.
+//! The gRPC/TLS transport between servers. Large messages have a separate connection, so as not to delay heartbeats.
 //!
 //! Never retries: openraft does. Knows no address but those it is given with each message.
 
@@ -18,6 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 use zeroize::Zeroizing;
 
+use super::bulk_append::is_bulk;
 use super::fault::held;
 use super::network::{Transport, TransportError};
 use super::peer::Peer;
@@ -27,6 +28,8 @@ use super::wire::{Described, ForwardedCommands, ForwardedOutcomes, Message, PreV
 
 /// HTTP/2 ping interval and timeout, so that a connection broken by a partition is dropped quickly.
 const KEEPALIVE: Duration = Duration::from_secs(1);
+/// The timeout of a ping that may be queued behind a large message.
+const BULK_KEEPALIVE: Duration = Duration::from_secs(5);
 /// Bytes of a snapshot in one message.
 const PART_BYTES: usize = 256 * 1024;
 /// Parts that may wait to be sent.
@@ -60,7 +63,8 @@ impl PeerIdentity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     Log,
-    Snapshot,
+    /// Snapshots and large appends.
+    Bulk,
     Calls,
 }
 
@@ -98,7 +102,8 @@ impl Peers {
     }
 
     fn channel(&self, address: &str, what: Use) -> Result<Channel, String> {
-        Ok(self.link(address, what)?.channel(endpoint()))
+        let timeout = if what == Use::Bulk { BULK_KEEPALIVE } else { KEEPALIVE };
+        Ok(self.link(address, what)?.channel(endpoint().keep_alive_timeout(timeout)))
     }
 
     fn link(&self, address: &str, what: Use) -> Result<Arc<Remote>, String> {
@@ -210,7 +215,8 @@ impl Transport for Peers {
         message: AppendEntriesRequest<TypeConfig>,
         timeout: Duration,
     ) -> Result<AppendEntriesResponse<u64>, TransportError> {
-        self.ask(to, Use::Log, &message, timeout, |mut c, m| async move { c.append(m).await }).await
+        let what = if is_bulk(&message) { Use::Bulk } else { Use::Log };
+        self.ask(to, what, &message, timeout, |mut c, m| async move { c.append(m).await }).await
     }
 
     async fn vote(
@@ -229,7 +235,7 @@ impl Transport for Peers {
         snapshot: Snapshot,
         timeout: Duration,
     ) -> Result<SnapshotResponse<u64>, TransportError> {
-        let mut client = self.client(to, Use::Snapshot)?;
+        let mut client = self.client(to, Use::Bulk)?;
         let described = pack(to.id, &Described { vote, meta: snapshot.meta }).map_err(|e| unreadable(to.id, &e))?;
         let parts = parts(described, *snapshot.snapshot);
         let answer = in_time(to.id, timeout, client.install_snapshot(parts)).await?;
@@ -246,6 +252,16 @@ impl Transport for Peers {
         let mut client = self.client(to, Use::Log)?;
         in_time(to.id, timeout, client.take_lead(v1::TakeLeadRequest { server: to.id.0 })).await?;
         Ok(())
+    }
+
+    async fn is_down(&self, to: &Peer, timeout: Duration) -> bool {
+        let is_refused = async {
+            // A call first: a server that lives would log the bare connection as a failed handshake.
+            self.canvass(to, PreVote { last: None }, 2 * timeout).await.err()?;
+            let error = tokio::net::TcpStream::connect(&to.address).await.err()?;
+            Some(error.kind() == std::io::ErrorKind::ConnectionRefused)
+        };
+        tokio::time::timeout(timeout, is_refused).await == Ok(Some(true))
     }
 
     async fn propose(

@@ -18,7 +18,7 @@ use super::log_store::Reach;
 use super::network::Transport;
 use super::options::Timing;
 use super::peer::Peer;
-use super::type_config::Raft;
+use super::type_config::{Raft, Vote};
 use super::wire::PreVote;
 
 /// How often the election timer is checked.
@@ -27,6 +27,7 @@ const LOOK: Duration = Duration::from_millis(25);
 /// This server's role and the current voters.
 struct ElectionView {
     follows: bool,
+    vote: Vote,
     /// The voter sets that must each give a majority: two during joint consensus, otherwise one.
     quorums: Vec<BTreeSet<u64>>,
     others: BTreeMap<u64, Peer>,
@@ -37,23 +38,31 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
     let own = raft.metrics().borrow().id;
     let mut patience = timing.patience();
     // Separate from `heard`: resetting that would make this server reject the pre-votes of others.
-    let mut tried = Instant::now();
+    let mut not_before = Instant::now();
+    let mut was_overdue = false;
     loop {
         tokio::time::sleep(LOOK).await;
-        if heard.silence().min(tried.elapsed()) < patience {
+        let is_overdue = heard.silence() > Duration::from_millis(timing.tick_ms()) + LOOK / 2;
+        if !std::mem::replace(&mut was_overdue, is_overdue) && is_overdue && is_leader_down(&raft, &*transport).await {
+            // Leaves the other followers two looks to notice it too, and so to grant a pre-vote.
+            heard.backdate(patience.saturating_sub(heard.silence() + 2 * LOOK));
+        }
+        if heard.silence() < patience || Instant::now() < not_before {
             continue;
         }
+        // Before `look`, which waits while the disk is busy with what the leader has sent.
+        let asked = Instant::now();
         let Ok(standing) = look(&raft, own).await else { return };
         // A sole voter needs no timer: `opening` elects it at startup.
         if !standing.follows || standing.others.is_empty() {
-            tried = Instant::now();
+            not_before = Instant::now() + patience;
             continue;
         }
         let answer_within = Duration::from_millis(timing.heartbeat_ms);
-        let asked = Instant::now();
         let yes = ask_all(&transport, &standing, own, PreVote { last: log.last() }, answer_within).await;
         // Another server won meanwhile; an election now would only depose it.
-        if heard.silence() < asked.elapsed() {
+        let has_voted = raft.with_raft_state(|state| *state.vote_ref()).await != Ok(standing.vote);
+        if has_voted || heard.silence() < asked.elapsed() {
             patience = timing.patience();
             continue;
         }
@@ -64,11 +73,22 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
             }
         }
         // Restart the timer with a new random timeout, whatever the result.
-        tried = Instant::now();
-        patience = timing.again();
-        if raft.metrics().borrow().state == ServerState::Leader {
-            patience = timing.patience();
-        }
+        (not_before, patience) = (Instant::now() + timing.again(), timing.patience());
+    }
+}
+
+/// A leader whose process has ended need not be waited for.
+async fn is_leader_down(raft: &Raft, transport: &dyn Transport) -> bool {
+    let leader = {
+        let metrics = raft.metrics();
+        let m = metrics.borrow();
+        let peer =
+            |id| Some(Peer { id: ServerId(id), address: m.membership_config.membership().get_node(&id)?.addr.clone() });
+        m.current_leader.filter(|id| *id != m.id).and_then(peer)
+    };
+    match leader {
+        Some(leader) => transport.is_down(&leader, 2 * LOOK).await,
+        None => false,
     }
 }
 
@@ -83,7 +103,12 @@ async fn look(raft: &Raft, own: u64) -> Result<ElectionView, Fatal<u64>> {
             .filter(|(id, _)| **id != own && voters.contains(id))
             .map(|(id, node)| (*id, Peer { id: ServerId(*id), address: node.addr.clone() }))
             .collect();
-        ElectionView { follows: is_voter && state.server_state != ServerState::Leader, quorums, others }
+        ElectionView {
+            follows: is_voter && state.server_state != ServerState::Leader,
+            vote: *state.vote_ref(),
+            quorums,
+            others,
+        }
     })
     .await
 }

@@ -59,10 +59,9 @@ impl VoteRecord {
         self.committed
     }
 
-    /// Whether this vote is no older than `other`: a later term, or the same vote and no less committed.
+    /// Whether this vote is no older than `other`: openraft may vote again in one term, for a higher id.
     pub(super) fn is_at_least(&self, other: &VoteRecord) -> bool {
-        self.term > other.term
-            || (self.term == other.term && self.server == other.server && self.committed >= other.committed)
+        Vote::from(*self) >= Vote::from(*other)
     }
 }
 

@@ -19,6 +19,17 @@ use super::type_config::{
 };
 use crate::engine::{self, STATE_VERSION, Stamped, State};
 
+/// Cluster time between two periodic checkpoints.
+const CHECKPOINT_EVERY_MS: u64 = 30_000;
+
+/// States that servers can compare, each with the index of the last entry applied to it.
+#[derive(Debug, Clone, Default)]
+pub struct Checkpoints {
+    /// Taken after the same entries on every server, however busy the log is.
+    pub periodic: Option<(u64, Arc<State>)>,
+    pub latest: Option<(u64, Arc<State>)>,
+}
+
 /// The Raft state machine: State and the id of the last applied entry.
 #[derive(Debug)]
 pub(super) struct StateMachine {
@@ -26,6 +37,7 @@ pub(super) struct StateMachine {
     last: Option<LogId>,
     membership: StoredMembership,
     published: watch::Sender<Arc<State>>,
+    checkpoints: watch::Sender<Checkpoints>,
     snapshots: Snapshots,
     fault: Fault,
 }
@@ -41,11 +53,21 @@ impl StateMachine {
             None => (None, StoredMembership::default(), State::empty()),
         };
         let published = watch::Sender::new(Arc::new(state.clone()));
-        StateMachine { state, last, membership, published, snapshots, fault }
+        StateMachine { state, last, membership, published, checkpoints: watch::Sender::default(), snapshots, fault }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Arc<State>> {
         self.published.subscribe()
+    }
+
+    pub(super) fn checkpoints(&self) -> watch::Receiver<Checkpoints> {
+        self.checkpoints.subscribe()
+    }
+
+    /// State after these entries, without a running Raft.
+    pub(super) fn replay(mut self, entries: Vec<Entry>) -> Result<State, CodecError> {
+        entries.into_iter().try_for_each(|entry| self.apply_entry(entry).map(drop))?;
+        Ok(self.state)
     }
 
     fn publish(&self) {
@@ -77,6 +99,7 @@ impl StateMachine {
     }
 
     fn apply_entry(&mut self, entry: Entry) -> Result<Vec<Applied>, CodecError> {
+        let period = self.state.clock().0 / CHECKPOINT_EVERY_MS;
         let applied = match &entry.payload {
             EntryPayload::Blank => Vec::new(),
             EntryPayload::Membership(members) => {
@@ -86,6 +109,9 @@ impl StateMachine {
             EntryPayload::Normal(batch) => self.apply_batch(batch)?,
         };
         self.last = Some(entry.log_id);
+        if self.state.clock().0 / CHECKPOINT_EVERY_MS != period {
+            self.checkpoints.send_modify(|all| all.periodic = Some((entry.log_id.index, Arc::new(self.state.clone()))));
+        }
         Ok(applied)
     }
 }
@@ -113,6 +139,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if answers.iter().any(|applied| !applied.is_empty()) {
             self.publish();
         }
+        self.checkpoints
+            .send_modify(|all| all.latest = self.last.map(|id| (id.index, self.published.borrow().clone())));
         Ok(answers)
     }
 

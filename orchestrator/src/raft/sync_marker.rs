@@ -184,13 +184,14 @@ mod tests {
         let vote = Some(VoteRecord::new(4, 8, true));
         assert_eq!(reached.missing(Some(at(3, 9)), vote, same), None);
         assert_eq!(reached.missing(Some(at(5, 20)), Some(VoteRecord::new(5, 1, false)), same), None);
+        assert_eq!(reached.missing(Some(at(3, 9)), Some(VoteRecord::new(4, 9, false)), same), None, "a second vote");
         // The marked entry was purged, so a snapshot covers it.
         assert_eq!(reached.missing(Some(at(5, 20)), vote, |_| None), None);
         let missing = |last, vote| reached.missing(last, vote, same).unwrap();
         assert_eq!(missing(Some(at(3, 8)), vote), "it ends at entry 8, and entry 9 had been synced");
         assert_eq!(missing(None, vote), "it is empty, and entry 9 had been synced");
         let older = "its vote is older than the one of term 4 that had been synced";
-        for vote in [None, Some(VoteRecord::new(3, 8, true)), Some(VoteRecord::new(4, 9, false))] {
+        for vote in [None, Some(VoteRecord::new(3, 8, true)), Some(VoteRecord::new(4, 7, true))] {
             assert_eq!(missing(Some(at(3, 9)), vote), older);
         }
         let other = reached.missing(Some(at(4, 9)), vote, |_| Some(4)).unwrap();

@@ -8,6 +8,7 @@ use proto::v1::agents_server::AgentsServer;
 use proto::v1::control_server::ControlServer;
 use proto::v1::enrolment_server::EnrolmentServer;
 use proto::v1::history_server::HistoryServer;
+use proto::v1::recovery_server::RecoveryServer;
 use proto::v1::servers_server::ServersServer;
 use proto::v1::services_server::ServicesServer;
 use proto::v1::tasks_server::TasksServer;
@@ -152,6 +153,7 @@ async fn api_routes(api: Api) -> Routes {
 }
 
 fn with_api(routes: Routes, api: Api) -> Routes {
+    let routes = routes.add_service(RecoveryServer::new(api.clone()));
     let tasks = TasksServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
     let services = ServicesServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
     let history = HistoryServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);

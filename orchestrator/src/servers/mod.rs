@@ -2,6 +2,7 @@
 //!
 //! Membership decisions are in `membership`, authorization is in `access`.
 
+mod agreement;
 mod announce;
 
 use proto::id::ServerId;
@@ -14,21 +15,23 @@ use crate::access::{CallContext, Caller, may_still};
 use crate::pki::sealer::Sealer;
 use crate::raft::{PeerDoor, PeerError, RaftHandle};
 
+pub use agreement::{Agreement, fenced};
 pub use announce::announce;
 
 #[derive(Debug, Clone)]
 pub struct ServersDoor {
     raft: RaftHandle,
     door: PeerDoor,
+    agreement: Agreement,
     sealer: Arc<Sealer>,
 }
 
 // === impl ServersDoor ===
 
 impl ServersDoor {
-    pub fn new(raft: RaftHandle, sealer: Arc<Sealer>) -> ServersDoor {
+    pub fn new(raft: RaftHandle, sealer: Arc<Sealer>, agreement: Agreement) -> ServersDoor {
         let door = raft.door();
-        ServersDoor { raft, door, sealer }
+        ServersDoor { raft, door, agreement, sealer }
     }
 }
 
@@ -81,6 +84,16 @@ impl Servers for ServersDoor {
 
     async fn announce(&self, request: Request<v1::AnnounceRequest>) -> Result<Response<v1::AnnounceResponse>, Status> {
         announce::take(&self.raft, request).await.map(Response::new)
+    }
+
+    async fn exchange_state_hashes(
+        &self,
+        request: Request<v1::StateHashes>,
+    ) -> Result<Response<v1::StateHashes>, Status> {
+        if let Caller::Server(from) = CallContext::of(request.extensions())?.caller() {
+            self.agreement.learn(*from, request.into_inner());
+        }
+        Ok(Response::new(self.agreement.own()))
     }
 
     async fn fetch_sealing_key(

@@ -1,7 +1,7 @@
 //! `Inodes` as a file system that the kernel mounts.
 //!
-//! Nothing is cached by the kernel: what a program writes is here when its call returns. Decides nothing but what
-//! `Fault` says.
+//! What a program writes is here when its call returns. The kernel's cache of a file is dropped whenever it is opened,
+//! except after a failed sync.
 
 use std::ffi::OsStr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,8 +27,10 @@ pub enum Fault {
     DataSyncLies,
     /// Every sync says yes and does nothing.
     SyncLies,
-    /// Every sync fails.
+    /// Every sync fails. As on Linux, what it was to write is lost, and can still be read from the kernel's cache.
     SyncFails,
+    /// Every write fails, even over old content, as on a full copy-on-write file system.
+    Full,
     /// A sync is done after so many milliseconds, if the power is on until then.
     SyncLate(u64),
     /// A sync says nothing, until the fault is gone.
@@ -48,6 +50,8 @@ pub(super) struct Medium {
     pub(super) forgotten: u64,
     /// How often the power went.
     cuts: u64,
+    /// A sync has failed since then.
+    has_stale_cache: bool,
     hanging: Vec<ReplyEmpty>,
 }
 
@@ -58,6 +62,7 @@ impl Medium {
     pub(super) fn set_fault(&mut self, fault: Fault) {
         self.fault = fault;
         self.cuts += u64::from(fault == Fault::Off);
+        self.has_stale_cache &= fault != Fault::Off;
         for reply in self.hanging.drain(..) {
             // What hung was not done.
             reply.error(Errno::EIO);
@@ -133,17 +138,22 @@ impl Mounted {
         medium.syncs += 1;
         let fault = medium.fault;
         let strikes = match fault {
-            Fault::None => false,
+            Fault::None | Fault::Full => false,
             Fault::DataSyncLies => data_only,
             _ => true,
         };
         medium.struck += u64::from(strikes);
         match fault {
-            Fault::Off | Fault::SyncFails => return reply.error(Errno::EIO),
+            Fault::Off => return reply.error(Errno::EIO),
+            Fault::SyncFails => {
+                medium.inodes.fail_sync(inode);
+                medium.has_stale_cache = true;
+                return reply.error(Errno::EIO);
+            }
             Fault::SyncHangs => return medium.hanging.push(reply),
             Fault::SyncLies => return reply.ok(),
             Fault::DataSyncLies if data_only => return reply.ok(),
-            Fault::None | Fault::DataSyncLies | Fault::SyncLate(_) => {}
+            Fault::None | Fault::DataSyncLies | Fault::Full | Fault::SyncLate(_) => {}
         }
         let (cuts, shared) = (medium.cuts, self.0.clone());
         drop(medium);
@@ -234,8 +244,7 @@ impl Filesystem for Mounted {
     fn create(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, _: i32, reply: ReplyCreate) {
         match self.with(|inodes| inodes.create(parent.0, name, permissions(mode, umask), false)) {
             Ok(shown) => {
-                let flags = FopenFlags::FOPEN_DIRECT_IO;
-                reply.created(&UNCACHED, &attributes(shown), Generation(0), FileHandle(0), flags);
+                reply.created(&UNCACHED, &attributes(shown), Generation(0), FileHandle(0), FopenFlags::empty());
             }
             Err(error) => reply.error(error),
         }
@@ -270,7 +279,8 @@ impl Filesystem for Mounted {
 
     fn open(&self, _: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         match self.with(|inodes| inodes.shown(inode.0)) {
-            Ok(_) => reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO),
+            Ok(_) if held(&self.0).has_stale_cache => reply.opened(FileHandle(0), FopenFlags::FOPEN_KEEP_CACHE),
+            Ok(_) => reply.opened(FileHandle(0), FopenFlags::empty()),
             Err(error) => reply.error(error),
         }
     }
@@ -304,7 +314,9 @@ impl Filesystem for Mounted {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let written = self.with(|inodes| inodes.write(inode.0, offset, data));
+        let is_full = held(&self.0).fault == Fault::Full;
+        let written =
+            if is_full { Err(Errno::ENOSPC) } else { self.with(|inodes| inodes.write(inode.0, offset, data)) };
         if written.is_err() {
             held(&self.0).struck += 1;
         }

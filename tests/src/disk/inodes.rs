@@ -279,6 +279,14 @@ impl Inodes {
         Ok(())
     }
 
+    /// Forgets the blocks of a file that were not synced. Its length stays.
+    pub fn fail_sync(&mut self, inode: u64) {
+        if let Ok(content) = self.file_mut(inode) {
+            content.kept.resize(content.seen.len(), 0);
+            content.cut(&mut || false);
+        }
+    }
+
     /// The power goes: of what was not synced stays what survives, asked for each block, length and directory. How many
     /// of those did not.
     pub fn cut(&mut self, survives: &mut dyn FnMut() -> bool) -> u64 {

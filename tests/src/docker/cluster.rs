@@ -30,17 +30,19 @@ impl Cluster {
         // Else each `apply` waits for a registry's name to time out.
         switch.sh("echo 0 >/proc/sys/net/ipv4/icmp_ratemask
              nft 'table ip offline { chain c { type filter hook prerouting priority 0; udp dport 53 reject; }; }'");
-        for (at, host) in hosts.iter().enumerate() {
-            switch.sh(&format!(
-                "ip link add port{at} up master switch type veth peer name wire netns {}",
-                host.net.path()
-            ));
-            host.net.sh(&format!(
-                "ip link set wire up; ip addr add {}/24 dev wire; ip route add default via {SWITCH}",
-                Cluster::address(at)
-            ));
-        }
-        Cluster { hosts, switch }
+        let mut cluster = Cluster { hosts: Vec::new(), switch };
+        hosts.into_iter().for_each(|host| cluster.plug(host));
+        cluster
+    }
+
+    /// Connects one more host to the switch.
+    pub fn plug(&mut self, host: Host) {
+        let (at, address) = (self.hosts.len(), Cluster::address(self.hosts.len()));
+        self.switch
+            .sh(&format!("ip link add port{at} up master switch type veth peer name wire netns {}", host.net.path()));
+        host.net
+            .sh(&format!("ip link set wire up; ip addr add {address}/24 dev wire; ip route add default via {SWITCH}"));
+        self.hosts.push(host);
     }
 
     /// All ask for the name `pi`, and so are `pi`, `pi-2`, `pi-3`. Returns when each has its tunnels.

@@ -340,7 +340,7 @@ pub fn program() -> PathBuf {
 
 /// Runs a command to its end. Its output goes through files, so that no daemon it leaves can keep a pipe open.
 #[track_caller]
-pub(super) fn run(mut command: Command, scratch: &Path, arguments: &[&str]) -> Said {
+pub(crate) fn run(mut command: Command, scratch: &Path, arguments: &[&str]) -> Said {
     let (out, err) = (scratch.join("out"), scratch.join("err"));
     let open = |path: &Path| File::create(path).expect("a writable directory");
     command.stdin(Stdio::null()).stdout(open(&out)).stderr(open(&err));

@@ -21,6 +21,7 @@ const ESTABLISHED: &str = "01";
 #[derive(Debug)]
 pub struct Node {
     agent: Child,
+    command: Command,
     pub engine: PrivateEngine,
 }
 
@@ -37,9 +38,22 @@ impl Node {
         let mut command = Command::new("nsenter");
         command.arg(engine.nsenter()).arg(beside("agent")).args(["--join", &named.join(",")]);
         command.arg("--token-file").arg(at("token")).arg("--data-dir").arg(at("agent"));
-        command.args(["--docker", &engine.host()]).env("WHERRY_LOG", "info");
+        command.args(["--docker", &engine.host()]).env("WHERRY_LOG", "info").env("WHERRY_ALLOW", "host-paths");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(at("agent.log")).expect("a log"));
-        Node { agent: command.spawn().expect("nsenter is installed"), engine }
+        Node { agent: command.spawn().expect("nsenter is installed"), command, engine }
+    }
+
+    pub fn agent(&self) -> rustix::process::Pid {
+        rustix::process::Pid::from_child(&self.agent)
+    }
+
+    pub fn kill_agent(&mut self) {
+        assert!(self.agent.try_wait().expect("a child").is_none(), "the agent had ended by itself");
+        self.agent.kill().and_then(|()| self.agent.wait()).expect("it ends");
+    }
+
+    pub fn start_agent(&mut self) {
+        self.agent = self.command.spawn().expect("it was started before");
     }
 
     /// Its containers by their names.

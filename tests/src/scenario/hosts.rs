@@ -18,6 +18,7 @@ impl World {
                 heard.iter().try_for_each(|name| self.beat_of(name))?;
                 return self.settle();
             }
+            ["recovery", ref rest @ ..] => return self.obey_about_recovery(rest),
             ["forecast", name] => return self.forecast(name),
             ["renew", name] => return self.renew(name),
             [verb @ ("drain" | "activate"), name] => {
@@ -49,7 +50,7 @@ impl World {
         self.tell_of(command)
     }
 
-    fn id(&self, name: &str) -> Result<NodeId, &'static str> {
+    pub(super) fn id(&self, name: &str) -> Result<NodeId, &'static str> {
         self.nodes.get(name).copied().ok_or("no such node")
     }
 

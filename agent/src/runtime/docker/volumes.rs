@@ -1,9 +1,12 @@
-//! Finds a volume's directory on the host, for copying it.
+//! Lists a cluster's volumes, and finds a volume's directory on the host, for copying it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 
 use bollard::models::VolumeCreateRequest;
+use bollard::query_parameters::ListVolumesOptions;
+use proto::id::ClusterId;
+use proto::label::{self, LabelsByName};
 
 use super::DockerRuntime;
 use super::failure::Object;
@@ -12,6 +15,14 @@ use crate::runtime::RuntimeError;
 const OPEN: &str = "open a volume";
 
 impl DockerRuntime {
+    pub(super) async fn volumes_of(&self, cluster: ClusterId) -> Result<LabelsByName, RuntimeError> {
+        let filters = Some(HashMap::from([("label".to_owned(), vec![format!("{}={cluster}", label::CLUSTER)])]));
+        let list =
+            |docker: bollard::Docker| async move { docker.list_volumes(Some(ListVolumesOptions { filters })).await };
+        let found = self.call("list volumes", Object::Engine, self.deadlines().make, list).await?.volumes;
+        Ok(found.into_iter().flatten().map(|volume| (volume.name, volume.labels.into_iter().collect())).collect())
+    }
+
     pub(super) async fn idle_volume_dir(
         &self,
         name: &str,

@@ -22,6 +22,9 @@ const LINES_MAX: usize = 20;
 /// A node's status and reason.
 pub fn judge(state: &State, node: &Node, wall: Wall) -> Judgement<NodeState> {
     let (id, conditions) = (node.info.id, &node.conditions);
+    if state.recovery().is_some_and(|recovery| recovery.holds(id) && recovery.reported.contains(&id)) {
+        return word(NodeState::Down, "its containers run on; it waits for `ctl cluster adopt`");
+    }
     if let Reachability::Down { since_wall, .. } = node.reachability {
         let more = match node.brake {
             _ if state.is_node_revoked(id) => "; it is revoked: join it again with a fresh token".to_owned(),

@@ -106,6 +106,7 @@ fn origin(project: &Project) -> &'static str {
     match project.releases.last().map(|release| &release.origin) {
         Some(Origin::Restarted { .. }) => "restarted",
         Some(Origin::Scaled { .. }) => "scaled",
+        Some(Origin::Adopted) => "adopted from its nodes",
         Some(Origin::ServiceDeleted { .. }) => "a service deleted",
         Some(Origin::Undone { .. }) => "undone",
         Some(Origin::RolledBack { .. }) => "rolled back",

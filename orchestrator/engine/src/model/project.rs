@@ -59,6 +59,8 @@ pub enum Origin {
     Restarted {
         services: Vec<ServiceName>,
     },
+    /// Taken over from the nodes after a restore. Since version 10.
+    Adopted,
     /// An operator restored a service's spec from an earlier release.
     Undone {
         service: ServiceName,

@@ -35,6 +35,9 @@ pub use slots::{SlotProgress, progress};
 /// Computes the changes to make now. Deterministic.
 pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
     let mut draft = Draft::new(state, now);
+    if state.is_paused() {
+        return draft.finish();
+    }
     liveness::pass(&mut draft, leases, now);
     fence::pass(&mut draft);
     volumes::pass(&mut draft);

@@ -12,7 +12,9 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             if node.verdicts.contains_key(&stranger.container_id) {
                 continue;
             }
-            let was_ours = stranger.task < draft.state.next_task() && draft.state.task(stranger.task).is_none();
+            let may_be_newer = draft.state.recovery().is_some_and(|recovery| stranger.task < recovery.first_task);
+            let was_ours =
+                !may_be_newer && stranger.task < draft.state.next_task() && draft.state.task(stranger.task).is_none();
             let (verdict, reason) =
                 if was_ours { (Verdict::Stop, Reason::StoppedBefore) } else { (Verdict::Keep, Reason::NeverMade) };
             let change = Change::JudgeStranger {

@@ -7,6 +7,7 @@ pub(crate) mod addresses;
 pub mod apply;
 mod audit;
 mod clients;
+mod hash;
 pub mod invariant;
 mod sealing;
 mod stored;
@@ -23,8 +24,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::model::{
-    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
-    Usage, Volume, VolumeKey,
+    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
+    Token, Usage, Volume, VolumeKey,
 };
 use super::outcome::Outcome;
 pub use audit::{Audit, AuditLoss};
@@ -69,6 +70,7 @@ pub struct State {
     removed_servers: Vector<ServerId>,
     /// Nodes that were removed and did not join again, oldest first.
     removed_nodes: Vector<NodeId>,
+    recovery: Option<Arc<Recovery>>,
     sealing: Arc<Sealing>,
     settings: ClusterSettings,
     // Indexes, derived from the tables above.
@@ -110,6 +112,7 @@ impl State {
             servers: OrdMap::new(),
             removed_servers: Vector::new(),
             removed_nodes: Vector::new(),
+            recovery: None,
             sealing: Arc::default(),
             settings: ClusterSettings::default(),
             by_service: OrdMap::new(),
@@ -135,7 +138,17 @@ impl State {
         self.settings
     }
 
-    /// Count of restores.
+    /// `None` if this State was never restored.
+    pub fn recovery(&self) -> Option<&Recovery> {
+        self.recovery.as_deref()
+    }
+
+    /// Whether it was restored and waits for adoption.
+    pub fn is_paused(&self) -> bool {
+        self.recovery().is_some_and(Recovery::is_paused)
+    }
+
+    /// Raised by each restore.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }

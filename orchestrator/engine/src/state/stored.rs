@@ -12,8 +12,8 @@ use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
 use crate::model::{
-    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
-    Usage, Volume, VolumeKey, is_default,
+    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
+    Token, Usage, Volume, VolumeKey, is_default,
 };
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -57,6 +57,8 @@ pub(super) struct StoredState {
     // Since version 10.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     removed_nodes: Vector<NodeId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovery: Option<Arc<Recovery>>,
     #[serde(default, skip_serializing_if = "is_default")]
     settings: ClusterSettings,
 }
@@ -91,6 +93,7 @@ impl From<State> for StoredState {
             tokens: s.tokens,
             identities: s.identities,
             pardoned: s.pardoned,
+            recovery: s.recovery,
             audit: s.audit,
             servers: s.servers,
             removed_servers: s.removed_servers,
@@ -138,6 +141,7 @@ impl From<StoredState> for State {
             tokens: s.tokens,
             identities: s.identities,
             pardoned: s.pardoned,
+            recovery: s.recovery,
             audit: s.audit,
             servers: s.servers,
             removed_servers: s.removed_servers,

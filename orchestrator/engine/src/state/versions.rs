@@ -14,6 +14,8 @@ pub(crate) const HOST_PATHS: u32 = 10;
 pub const NODE_REMOVAL: u32 = 10;
 /// Drains, rebalancing, the brake, fences, and the settings of the cluster.
 pub const FAILOVER: u32 = 10;
+/// Restores, adoption, and the comparison of State between servers.
+pub(crate) const RECOVERY: u32 = 10;
 /// Wall time follows the leader's current clock instead of the highest time seen so far.
 pub const PRESENT_WALL: u32 = 10;
 /// A failing health check does not fail a never-ready task before its start deadline.

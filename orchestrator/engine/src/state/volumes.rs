@@ -12,6 +12,20 @@ use super::State;
 use crate::model::{Service, StopFirst, Task, Volume, VolumeKey};
 
 impl State {
+    pub(super) fn new_volume(&self, key: VolumeKey, docker_name: String) -> Volume {
+        Volume {
+            key,
+            uid: self.uid(),
+            docker_name,
+            external: false,
+            removing: false,
+            abandoned: false,
+            locked_until: None,
+            created_at: self.wall,
+            modified: self.revision,
+        }
+    }
+
     /// A slot's anonymous volumes on all nodes.
     pub(crate) fn volumes_of_slot<'a>(
         &'a self,

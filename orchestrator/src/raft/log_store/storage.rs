@@ -14,8 +14,8 @@ use crate::raft::record::{self, Position, VoteRecord};
 use crate::raft::sync_marker::SyncMarker;
 use crate::raft::type_config::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote};
 
-/// Size limit of one replication message; a single larger entry is still sent.
-const READ_MAX_BYTES: usize = 4 << 20;
+/// Size limit of one replication message; a single larger entry is still sent. It takes 0.4 s at 10 Mbit/s.
+const READ_MAX_BYTES: usize = 512 << 10;
 
 impl LogStore {
     /// Runs a write transaction on a blocking thread and syncs it. Any error stops the store for good.

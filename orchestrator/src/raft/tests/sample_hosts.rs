@@ -3,7 +3,7 @@
 use proto::id::{NodeId, ServerId, TaskId};
 
 use crate::engine::command::VolumeAction;
-use crate::engine::model::VolumeKey;
+use crate::engine::model::{RecoveryStep, VolumeKey};
 use crate::engine::plan::{Change, Planned};
 use crate::engine::{Command, Plan, Reason};
 
@@ -25,6 +25,8 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("configure-cluster-10", Command::ConfigureCluster { lost_after_ms: Some(9_000), auto_rebalance: Some(true) }),
         ("renew-leases-10", Command::RenewLeases { node }),
         ("note-leader-10", Command::NoteLeader { id: ServerId(2) }),
+        ("note-mismatch-10", Command::NoteMismatch { id: ServerId(2), index: 9 }),
+        ("adopt-10", Command::Recover { step: RecoveryStep::Adopt { force: true } }),
         ("change-volume-10", Command::ChangeVolume { volume, action: VolumeAction::MoveTo(NodeId(2)) }),
         ("plan-failover-10", Command::ApplyPlan { plan: Plan { changes, ..Plan::default() } }),
     ]

@@ -26,6 +26,7 @@ mod troubles;
 
 use orchestrator::access::hears;
 use orchestrator::engine::{STATE_VERSION, Stamped, State};
+use orchestrator::raft::Timing;
 use orchestrator::raft::encode;
 use proto::id::{RequestId, ServerId};
 use proto::revision::{Time, Wall};
@@ -48,12 +49,14 @@ use server::Server;
 const WALL_BEGIN_MS: u64 = 1_767_225_600_000;
 /// Between two looks of a server at its clock, in milliseconds.
 const TICK_MS: u64 = 50;
-/// Between two heartbeats, in milliseconds.
-const HEARTBEAT_MS: u64 = 200;
+/// How long a leader waits for an answer, in milliseconds.
+const HEARTBEAT_MS: u64 = Timing::DEFAULT.heartbeat_ms;
 /// How long a leader that was heard is taken to be there, in milliseconds.
-const LEASE_MS: u64 = 250;
+const LEASE_MS: u64 = Timing::DEFAULT.lease_ms;
+/// The same for pre-votes.
+const PRE_VOTE_LEASE_MS: u64 = Timing::DEFAULT.pre_vote_lease_ms();
 /// Silence after which a server stands for election, in milliseconds.
-const PATIENCE_MS: (u64, u64) = (600, 900);
+const PATIENCE_MS: (u64, u64) = (Timing::DEFAULT.patience_min_ms, Timing::DEFAULT.patience_max_ms);
 /// Between two looks at the whole, in milliseconds.
 const LOOK_MS: u64 = 1_000;
 /// Between two times that a server says what it is.
@@ -322,7 +325,7 @@ impl Council {
         self.stand(me);
         let now = self.now;
         let beats = self.servers[me].lead_mut().is_some_and(|lead| {
-            let beats = now - lead.beat >= HEARTBEAT_MS;
+            let beats = now - lead.beat >= Timing::DEFAULT.tick_ms();
             lead.beat = if beats { now } else { lead.beat };
             beats
         });

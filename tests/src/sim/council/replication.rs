@@ -9,7 +9,7 @@ use std::rc::Rc;
 use super::event::{Event, Fact, Message};
 use super::log::{Content, Entry, Members};
 use super::server::{Lead, Progress, Role};
-use super::{Council, HEARTBEAT_MS, LEASE_MS, PATIENCE_MS, at, id_of};
+use super::{Council, HEARTBEAT_MS, LEASE_MS, PATIENCE_MS, PRE_VOTE_LEASE_MS, at, id_of};
 
 /// Before one that was not elected stands again, in milliseconds.
 const AGAIN_MS: (u64, u64) = (100, 400);
@@ -38,8 +38,8 @@ impl Council {
     /// Would this server vote for one that has this log? Not while a leader is there, this one included.
     pub(super) fn would_vote(&self, me: usize, last: (u64, usize)) -> bool {
         let server = &self.servers[me];
-        let leads = server.lead().is_some() && self.quorum_age(me) < LEASE_MS;
-        !leads && self.now - server.run.heard >= LEASE_MS && last >= server.disk.last()
+        let leads = server.lead().is_some() && self.quorum_age(me) < PRE_VOTE_LEASE_MS;
+        !leads && self.now - server.run.heard >= PRE_VOTE_LEASE_MS && last >= server.disk.last()
     }
 
     /// Somebody would vote for this server, or not.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use crate::command::{Command, Enrolling, Steer, VolumeAction};
-use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant};
+use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant, RecoveryStep};
 use crate::outcome::{Outcome, Rejection};
 
 /// The fields of an audit record that come from the command.
@@ -167,7 +167,16 @@ fn what(command: &Command) -> Option<What> {
                 format!("on node {}: {action}", volume.node),
             )
         }
+        Command::Recover { step } => {
+            let call = match step {
+                RecoveryStep::Restore { .. } => "Restore",
+                RecoveryStep::Adopt { .. } => "Adopt",
+                RecoveryStep::ReportTask { .. } | RecoveryStep::ReportNode(_) => return None,
+            };
+            about(call, "", "cluster".to_owned(), String::new())
+        }
         Command::RenewLeases { .. }
+        | Command::NoteMismatch { .. }
         | Command::NoteLeader { .. }
         | Command::UseNewKey { .. }
         | Command::Reseal { .. }

@@ -20,6 +20,7 @@ mod node_tests;
 mod one_off;
 mod plan;
 mod project;
+mod recovery;
 mod rollout;
 mod rollout_start;
 mod sealing;
@@ -75,6 +76,9 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
     // `version()` walks the whole command, so skip it when State is already at the newest version.
     if state.version < STATE_VERSION && command.version() > state.version {
         return Outcome::Rejected(Rejection::TooNew { needed: command.version(), present: state.version });
+    }
+    if let Some(refusal) = recovery::refuse_while_paused(state, command) {
+        return refusal;
     }
     match command {
         Command::Bootstrap { cluster, ranges } => {
@@ -136,6 +140,8 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             failover::configure(state, *lost_after_ms, *auto_rebalance)
         }
         Command::RenewLeases { node } => failover::renew_leases(state, *node),
+        Command::Recover { step } => recovery::step(state, step),
+        Command::NoteMismatch { id, index } => server::note_mismatch(state, *id, *index),
         Command::NoteLeader { id } => failover::note_leader(state, *id),
         Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),
     }

@@ -132,7 +132,14 @@ fn create_task(
     Ok(())
 }
 
-fn new_task(state: &State, id: TaskId, service: &Service, slot: Slot, node: NodeId, address: IpAddr) -> Task {
+pub(super) fn new_task(
+    state: &State,
+    id: TaskId,
+    service: &Service,
+    slot: Slot,
+    node: NodeId,
+    address: IpAddr,
+) -> Task {
     Task {
         id,
         uid: state.uid(),
@@ -169,24 +176,15 @@ fn free_address(state: &State, node: &Node) -> Option<(IpAddr, u32)> {
     free_addresses(state, node, state.clock).next()
 }
 
-fn create_volumes(state: &mut State, service: &Service, node: NodeId) {
+pub(super) fn create_volumes(state: &mut State, service: &Service, node: NodeId) {
     for (name, spec) in &service.volumes {
         let key = VolumeKey { project: service.key.project.clone(), name: name.clone(), node };
         let keeps = state.volumes.get(&key).is_some_and(|v| !v.removing);
         if keeps {
             continue;
         }
-        let volume = Volume {
-            docker_name: spec.name_in_docker(&key.project, name),
-            uid: state.uid(),
-            external: spec.external,
-            removing: false,
-            abandoned: false,
-            locked_until: None,
-            created_at: state.wall,
-            modified: state.revision,
-            key: key.clone(),
-        };
+        let docker_name = spec.name_in_docker(&key.project, name);
+        let volume = Volume { external: spec.external, ..state.new_volume(key.clone(), docker_name) };
         state.volumes.insert(key, Arc::new(volume));
     }
 }

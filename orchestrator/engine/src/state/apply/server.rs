@@ -38,6 +38,14 @@ pub(super) fn promote(state: &mut State, id: ServerId) -> Outcome {
     done(state, true)
 }
 
+pub(super) fn note_mismatch(state: &mut State, id: ServerId, index: u64) -> Outcome {
+    let Some(server) = state.server(id) else { return Outcome::Rejected(Rejection::NoServer(id)) };
+    let name = state.server_name(server);
+    let message = format!("the state of server {name} differs from the leader's after log entry {index}; see its log");
+    state.record(format!("server/{id}"), "state-mismatch", message);
+    done(state, true)
+}
+
 /// Removes a server permanently: its certificates stop working and its id cannot be reused.
 pub(super) fn remove(state: &mut State, id: ServerId) -> Outcome {
     let known = state.servers.remove(&id);

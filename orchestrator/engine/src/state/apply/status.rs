@@ -7,7 +7,7 @@ use proto::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::{State, done, rollout};
-use crate::model::{Setback, Task, Volume, VolumeKey};
+use crate::model::{Setback, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::state::{KILLS, SLOW_STARTS};
 use crate::words::{exit_words, span};
@@ -54,17 +54,7 @@ fn put_volumes(state: &mut State, task: &Task, status: &TaskStatus) {
         if state.volumes.get(&key).is_some_and(|v| !v.removing && v.docker_name == *docker_name) {
             continue;
         }
-        let volume = Volume {
-            key: key.clone(),
-            uid: state.uid(),
-            docker_name: docker_name.clone(),
-            external: false,
-            removing: false,
-            abandoned: false,
-            locked_until: None,
-            created_at: state.wall,
-            modified: state.revision,
-        };
+        let volume = state.new_volume(key.clone(), docker_name.clone());
         state.volumes.insert(key, Arc::new(volume));
     }
 }

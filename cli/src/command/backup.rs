@@ -1,0 +1,92 @@
+//! `ctl server backup`: saves the cluster's state. Each file's path goes to stdout.
+//!
+//! A file is there whole or not at all. Older ones are deleted only after the new one is synced and `--exec` succeeded.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use crate::args::ServerBackupArgs;
+use crate::exit::{Exit, Failure};
+use crate::session::Session;
+
+const EXTENSION: &str = ".backup";
+/// On a schedule, the longest pause after a failure.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// An upload that hangs must not end the schedule.
+const EXEC_WITHIN: Duration = Duration::from_secs(3_600);
+
+pub async fn run(session: &mut Session, args: &ServerBackupArgs) -> Result<Exit, Failure> {
+    let to = session.dir.join(&args.to);
+    if args.every.is_some_and(|every| every < Duration::from_secs(1)) {
+        return Err(Failure::usage("--every must be 1s or more"));
+    }
+    if args.to.as_os_str().as_encoded_bytes().ends_with(b"/") {
+        DirBuilder::new().recursive(true).mode(0o700).create(&to).map_err(cannot("make", &to))?;
+    }
+    if args.to.as_os_str() == "-" || fs::symlink_metadata(&to).is_ok_and(|found| !found.is_file()) && !to.is_dir() {
+        return Err(Failure::usage(format!("{} is not a regular file or a directory", args.to.display()))
+            .hint("--exec passes the backup to another program"));
+    }
+    if args.keep.is_some() && !to.is_dir() {
+        return Err(Failure::usage("--keep needs a directory").hint("end the path with `/` to make one"));
+    }
+    // The first one must work, so that a wrong command line is not retried for ever.
+    once(session, args, &to).await?;
+    let Some(every) = args.every else { return Ok(Exit::Done) };
+    loop {
+        tokio::time::sleep(every).await;
+        while let Err(failure) = once(session, args, &to).await {
+            crate::report(&mut session.terminal, &failure);
+            tokio::time::sleep(every.min(RETRY_AFTER)).await;
+        }
+    }
+}
+
+async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Result<(), Failure> {
+    let (summary, content) = session.client().await?.backup().await?;
+    let prefix = format!("wherry-{}-", summary.cluster);
+    let name = format!("{prefix}{}{EXTENSION}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ"));
+    let file = if to.is_dir() { to.join(&name) } else { to.to_owned() };
+    write_whole(&file, &content).map_err(cannot("write", &file))?;
+    session.terminal.line(&file.display().to_string())?;
+    let (revision, key) = (summary.revision, summary.sealing_key);
+    session
+        .terminal
+        .say(&format!("saved revision {revision}; a restore also needs sealing key {key}, a server's seal.key"));
+    if let Some(command) = &args.exec {
+        exec(command, &file).await.map_err(|e| Failure::refused(format!("the command of --exec failed: {e}")))?;
+    }
+    args.keep.map_or(Ok(()), |keep| prune(to, &prefix, &name, keep)).map_err(cannot("delete old backups in", to))
+}
+
+fn write_whole(path: &Path, content: &[u8]) -> io::Result<()> {
+    let unfinished = path.with_added_extension(format!("{}.tmp", std::process::id()));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+    let written = file.write_all(content).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&unfinished, path));
+    written.inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+async fn exec(command: &str, file: &Path) -> io::Result<()> {
+    let mut shell = tokio::process::Command::new("sh");
+    shell.args(["-c", command, "sh"]).arg(file).stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true);
+    let status = tokio::time::timeout(EXEC_WITHIN, shell.status()).await??;
+    if status.success() { Ok(()) } else { Err(io::Error::other(status.to_string())) }
+}
+
+/// Never deletes `newest`, even if the clock was set back.
+fn prune(dir: &Path, prefix: &str, newest: &str, keep: u32) -> io::Result<()> {
+    let names = fs::read_dir(dir)?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    let mut older: Vec<_> =
+        names.filter(|name| name.starts_with(prefix) && name.ends_with(EXTENSION) && name != newest).collect();
+    older.sort();
+    older.iter().rev().skip(keep as usize - 1).try_for_each(|name| fs::remove_file(dir.join(name)))
+}
+
+fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
+}

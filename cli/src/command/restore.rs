@@ -1,0 +1,121 @@
+//! `ctl server restore` and `recover`, and what `cluster init --adopt` and `cluster join` do after a loss.
+//!
+//! Each stops this host's server, has `orchestrator` prepare its directory, and starts it again. Containers keep running.
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::time::Duration;
+
+use proto::join_token::{JoinToken, TokenKind};
+
+use super::cluster::{self, Mode};
+use super::delete::confirm;
+use crate::args::{ClusterAdoptArgs, RecoveryArgs};
+use crate::client::Client;
+use crate::exit::{Exit, Failure};
+use crate::host::layout::{Layout, Role};
+use crate::host::{agent_files, processes};
+use crate::session::Session;
+
+/// Long enough for an election.
+const LEADER_WITHIN: Duration = Duration::from_secs(3);
+
+/// Restores `file`, or without one recovers from the server's own data.
+pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs) -> Result<Exit, Failure> {
+    cluster::check(&args.host).await?;
+    let mode = cluster::mode(session, args.host.dir.as_deref());
+    let (layout, listen) = (mode.layout(), cluster::default_address(args.listen)?);
+    if has_quorum(&layout).await {
+        return Err(Failure::refused("this cluster has a leader, and would be split in two")
+            .hint("a single server is replaced with `ctl server remove` and `wherry cluster join --reset-server`")
+            .hint("to go on all the same, stop all servers first"));
+    }
+    let question = "Make this host the cluster's only server? All others must be stopped or lost.";
+    if !args.yes && !confirm(session, question, "nothing was changed")? {
+        return Ok(Exit::Refused);
+    }
+    let file = file.map(|file| session.dir.join(file));
+    let mut words: Vec<&OsStr> =
+        file.as_ref().map_or(vec!["recover".as_ref()], |file| vec!["restore".as_ref(), file.as_ref()]);
+    words.extend(args.new_key.then_some(OsStr::new("--new-key")));
+    prepare_server(session, &mode, &words).await?;
+    if args.new_key {
+        forget_certificate(&layout)?;
+    }
+    cluster::start_both(session, &args.host, listen, &[], None).await?;
+    let (client, ctl) = (Client::connect(&layout.api_socket()).await?, cluster::local_ctl(&args.host, &layout));
+    session
+        .terminal
+        .say(&format!("this is the only server now; others join with a token of `{ctl} token create server`"));
+    // With a new authority no other node gets in by itself.
+    let timeout = if args.new_key { Duration::ZERO } else { args.timeout };
+    super::adopt::with(
+        session,
+        &client,
+        &ctl,
+        &ClusterAdoptArgs { dry_run: false, force: false, yes: args.yes, timeout },
+    )
+    .await
+}
+
+async fn has_quorum(layout: &Layout) -> bool {
+    let Ok(client) = Client::connect(&layout.api_socket()).await else { return false };
+    matches!(tokio::time::timeout(LEADER_WITHIN, client.snapshot("", 0)).await, Ok(Ok(_)))
+}
+
+/// What `cluster init` offers on a node without a server.
+pub(super) fn offer(layout: &Layout, failure: Failure) -> Failure {
+    let Some(set) = agent_files::assignments(layout) else { return failure };
+    failure.lines(set.tasks.values().map(|task| format!("it has {}.{}", task.service, task.slot))).hint(
+        "if all its servers are lost: `wherry server restore FILE`, or without a backup add --adopt, which takes over what runs",
+    )
+}
+
+/// For `cluster init --adopt`: prepares a server with the id and the ranges of this node's cluster.
+pub(super) async fn rebuild(session: &mut Session, mode: &Mode) -> Result<(), Failure> {
+    let layout = mode.layout();
+    let known = agent_files::assignments(&layout).zip(agent_files::endpoints(&layout).and_then(|table| table.ranges));
+    let (set, ranges) = known.ok_or_else(|| {
+        Failure::refused("this host knows no cluster to adopt").hint("run this on a host that was one of its nodes")
+    })?;
+    let words =
+        ["rebuild".to_owned(), set.cluster.to_string(), ranges.containers.to_string(), ranges.services.to_string()];
+    prepare_server(session, mode, &words.each_ref().map(OsStr::new)).await?;
+    forget_certificate(&layout)
+}
+
+/// For `cluster join --reset-server`.
+pub(super) async fn reset(session: &mut Session, mode: &Mode, token: Option<&JoinToken>) -> Result<(), Failure> {
+    if token.is_none_or(|token| token.kind != TokenKind::Server) {
+        return Err(
+            Failure::usage("--reset-server needs a server's join token").hint("`ctl token create server` makes one")
+        );
+    }
+    if has_quorum(&mode.layout()).await {
+        return Err(Failure::refused("this host's server works").hint("take it out first, with `ctl server remove`"));
+    }
+    prepare_server(session, mode, &["reset".as_ref()]).await
+}
+
+/// Moves the agent's certificate aside, after the cluster got another authority. Its key and id stay.
+pub(super) fn forget_certificate(layout: &Layout) -> Result<(), Failure> {
+    let path = layout.agent.join("identity.json");
+    match std::fs::rename(&path, path.with_extension("old")) {
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
+            Err(Failure::refused(format!("cannot move {} aside: {e}", path.display())))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn prepare_server(session: &mut Session, mode: &Mode, words: &[&OsStr]) -> Result<(), Failure> {
+    let layout = mode.layout();
+    if matches!(mode, Mode::Units) {
+        processes::stop_server_unit()?;
+    }
+    processes::end(&layout, Role::Server).await?;
+    let said =
+        processes::prepare_server(&layout, words).map_err(|failure| failure.hint("this host's server is stopped"))?;
+    session.terminal.notes(said.lines());
+    Ok(())
+}

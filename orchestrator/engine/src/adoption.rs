@@ -1,0 +1,119 @@
+//! Around adoption: a node's report as commands, who has not reported, and what adopting would change.
+//!
+//! `state/apply/recovery` does the adopting.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::assignment::AssignmentSet;
+use proto::endpoint::{EndpointTable, ServiceEndpoints};
+use proto::id::{NodeId, ServiceKey, Slot, TaskId};
+use proto::label::{self, LabelsByName};
+use proto::node::NodeInfo;
+use proto::task_state::TaskStatus;
+
+use crate::model::{FoundNode, FoundTask, RecoveryStep, Service, VolumeKey};
+use crate::{Command, Stamped, State, apply};
+
+/// A service as adoption leaves it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AdoptedService {
+    pub service: ServiceKey,
+    /// The name of each task's node.
+    pub nodes: Vec<String>,
+    /// Empty if the service is as it was restored.
+    pub difference: String,
+}
+
+/// The commands that report what a node has kept, in order.
+pub fn report(
+    info: NodeInfo,
+    set: &AssignmentSet,
+    table: &EndpointTable,
+    statuses: &BTreeMap<TaskId, TaskStatus>,
+    volumes: &LabelsByName,
+) -> Vec<Command> {
+    let node = info.id;
+    let tasks = set.tasks.values().map(|assignment| {
+        let forwards = set.forwards.iter().filter(|forward| forward.service == assignment.service);
+        let discovery = table.services.get(&assignment.service);
+        let task = FoundTask {
+            assignment: assignment.clone(),
+            status: statuses.get(&assignment.task).cloned().unwrap_or_default(),
+            ingress: forwards.map(|forward| forward.port.clone()).collect(),
+            discovery: discovery.map(|known| ServiceEndpoints { endpoints: Vec::new(), ..(**known).clone() }),
+        };
+        RecoveryStep::ReportTask { node, task: Arc::new(task) }
+    });
+    let found = FoundNode {
+        info,
+        network: set.network,
+        volumes: volumes
+            .iter()
+            .filter_map(|(name, labels)| Some((volume_key(node, name, labels)?, name.clone())))
+            .collect(),
+        assigned_at: (set.epoch, set.revision),
+        peers: table.nodes.iter().map(|peer| (peer.id, peer.name.clone())).collect(),
+        peers_at: (table.epoch, table.revision),
+    };
+    tasks.chain([RecoveryStep::ReportNode(Box::new(found))]).map(|step| Command::Recover { step }).collect()
+}
+
+/// `None` for a volume with a `name:` of its own, whose key in the Compose file nothing tells.
+fn volume_key(node: NodeId, name: &str, labels: &BTreeMap<String, String>) -> Option<VolumeKey> {
+    let project = labels.get(label::PROJECT)?.parse().ok()?;
+    let Some(path) = labels.get(label::PATH) else {
+        return Some(VolumeKey { name: name.strip_prefix(&format!("{project}_"))?.to_owned(), project, node });
+    };
+    let service = ServiceKey { project, service: labels.get(label::SERVICE)?.parse().ok()? };
+    Some(VolumeKey::of_slot(&service, Slot(labels.get(label::SLOT)?.parse().ok()?), path, node))
+}
+
+/// The names of the nodes that existed before the restore and have not been heard since.
+pub fn missing(state: &State) -> Vec<String> {
+    let Some(recovery) = state.recovery() else { return Vec::new() };
+    let is_missing =
+        |id: NodeId| !recovery.reported.contains(&id) && !state.was_node_removed(id) && !state.is_node_up(id);
+    let mut names: Vec<_> =
+        recovery.expected.iter().filter(|(id, _)| is_missing(**id)).map(|(_, name)| name.clone()).collect();
+    names.sort();
+    names
+}
+
+/// The nodes that have reported and wait for adoption.
+pub fn waiting(state: &State) -> impl Iterator<Item = NodeId> {
+    let held = state.recovery().into_iter().flat_map(|r| r.reported.iter().copied().filter(|node| r.holds(*node)));
+    held.filter(|node| state.node(*node).is_some())
+}
+
+/// Adopts on a copy of State.
+pub fn preview(state: &State) -> Vec<AdoptedService> {
+    let (mut after, command) = (state.clone(), Command::Recover { step: RecoveryStep::Adopt { force: true } });
+    apply(&mut after, &Stamped { at: state.clock(), wall: state.wall(), request: None, by: None, command });
+    compare(state, &after)
+}
+
+pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
+    let adopted = |service: &Arc<Service>| AdoptedService {
+        service: service.key.clone(),
+        nodes: after.tasks_of(&service.key).filter(|t| t.is_wanted()).map(|task| after.node_name(task.node)).collect(),
+        difference: match before.service(&service.key) {
+            Some(known) => difference(known, service),
+            None => format!("known only to its nodes: {}", service.spec.container.image),
+        },
+    };
+    after.services().map(adopted).collect()
+}
+
+fn difference(old: &Service, new: &Service) -> String {
+    let is_paused = new.rollout != old.rollout && new.rollout.as_ref().is_some_and(|rollout| !rollout.is_running());
+    let differences = [
+        (new.is_stopped() && !old.is_stopped(), "runs nowhere: left stopped".to_owned()),
+        (new.is_active() && !old.is_active(), "was started again".to_owned()),
+        (new.spec_hash != old.spec_hash, format!("newer containers: {}", new.spec.container.image)),
+        (new.spec.replicas != old.spec.replicas, format!("scaled from {} to {}", old.spec.replicas, new.spec.replicas)),
+        (is_paused, "several versions: its update is paused".to_owned()),
+    ];
+    let found: Vec<String> = differences.into_iter().filter_map(|(holds, text)| holds.then_some(text)).collect();
+    if found.is_empty() && new.spec != old.spec { "newer settings".to_owned() } else { found.join("; ") }
+}

@@ -1,0 +1,99 @@
+//! What State knows of its last restore: how old it was then, and what the nodes have reported since.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use proto::assignment::{Assignment, NodeNetwork};
+use proto::endpoint::ServiceEndpoints;
+use proto::id::{NodeId, ServerId, TaskId};
+use proto::node::NodeInfo;
+use proto::revision::{Epoch, Revision};
+use proto::spec::PortSpec;
+use proto::task_state::TaskStatus;
+use serde::{Deserialize, Serialize};
+
+use super::VolumeKey;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Recovery {
+    /// The version of the State that was restored.
+    pub base: (Epoch, Revision),
+    /// The first adoption. Until then the cluster is paused.
+    pub resumed: Option<Revision>,
+    /// Lower ids may belong to tasks that this State never knew.
+    pub first_task: TaskId,
+    /// The nodes that must report, with their names.
+    pub expected: BTreeMap<NodeId, String>,
+    /// The version of the State that `expected` comes from.
+    pub expected_at: (Epoch, Revision),
+    pub reported: BTreeSet<NodeId>,
+    /// Reported nodes that know more than State, with the versions of their assignments.
+    pub ahead: BTreeMap<NodeId, (Epoch, Revision)>,
+    /// Their volumes, with the names in Docker.
+    pub volumes: OrdMap<VolumeKey, String>,
+    /// Tasks that wait for adoption.
+    pub found: OrdMap<(NodeId, TaskId), Arc<FoundTask>>,
+}
+
+/// What a node knows of one task and its service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FoundTask {
+    pub assignment: Assignment,
+    pub status: TaskStatus,
+    /// The service's ports that every node publishes.
+    pub ingress: Vec<PortSpec>,
+    /// The service's names and networks, without endpoints.
+    pub discovery: Option<ServiceEndpoints>,
+}
+
+/// What a node knows of itself and the others.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FoundNode {
+    pub info: NodeInfo,
+    pub network: NodeNetwork,
+    /// Each with its name in Docker.
+    pub volumes: Vec<(VolumeKey, String)>,
+    pub assigned_at: (Epoch, Revision),
+    pub peers: BTreeMap<NodeId, String>,
+    pub peers_at: (Epoch, Revision),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum RecoveryStep {
+    /// Begins an epoch with one server. Applied offline, before the new log exists. With `new_key`, drops all that was
+    /// sealed or certified.
+    Restore {
+        server: ServerId,
+        new_key: bool,
+    },
+    /// One command for each task, since all of a node may not fit into a log entry.
+    ReportTask {
+        node: NodeId,
+        task: Arc<FoundTask>,
+    },
+    /// Completes a node's report.
+    ReportNode(Box<FoundNode>),
+    Adopt {
+        force: bool,
+    },
+}
+
+impl Recovery {
+    pub fn is_paused(&self) -> bool {
+        self.resumed.is_none()
+    }
+
+    /// Whether the node must get no assignments, because they could undo what it runs.
+    pub fn holds(&self, node: NodeId) -> bool {
+        self.is_paused() || self.ahead.contains_key(&node)
+    }
+
+    pub fn found_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<FoundTask>> {
+        self.found.range((node, TaskId(0))..=(node, TaskId(u64::MAX))).map(|(_, task)| task)
+    }
+}

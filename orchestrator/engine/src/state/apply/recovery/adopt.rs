@@ -1,0 +1,144 @@
+//! Makes State agree with the nodes that know more than it does: first tasks, then services, volumes and releases.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::assignment::Desired;
+use proto::id::{NodeId, ProjectName, ServiceKey, TaskId};
+use proto::limits::FENCE_LEASE_DEFAULT_MS;
+use proto::spec::ProjectSpec;
+
+use super::super::{plan, project};
+use super::{service, take_statuses};
+use crate::adoption;
+use crate::model::{FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
+use crate::state::State;
+
+/// Task ids that an adoption skips: missing nodes may have them.
+const TASK_GAP: u64 = 1_000_000;
+
+pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Result<Recovery, String> {
+    let missing = adoption::missing(state);
+    if recovery.is_paused() && !force && !missing.is_empty() {
+        return Err(format!("these nodes have not reported what they run: {}", missing.join(", ")));
+    }
+    let before = state.clone();
+    let mut ahead: Vec<_> = std::mem::take(&mut recovery.ahead).into_iter().collect();
+    ahead.sort_by_key(|(_, assigned_at)| *assigned_at);
+    // For each service, the newest knowledge comes last.
+    let mut found: BTreeMap<ServiceKey, Vec<Arc<FoundTask>>> = BTreeMap::new();
+    for (node, _) in ahead.into_iter().filter(|(node, _)| before.node(*node).is_some()) {
+        for gone in before.tasks_on(node).filter(|task| !recovery.found.contains_key(&(node, task.id))) {
+            state.remove_task(gone.id);
+            found.entry(gone.service.clone()).or_default();
+        }
+        for task in recovery.found_on(node) {
+            adopt_task(state, node, task);
+            found.entry(task.assignment.service.clone()).or_default().push(task.clone());
+        }
+        take_statuses(state, &mut recovery, node);
+    }
+    for (key, tasks) in &found {
+        service::follow_tasks(state, &before, key, tasks);
+        follow_volumes(state, key);
+    }
+    adopt_idle_volumes(state, std::mem::take(&mut recovery.volumes));
+    let changed = State::services_moved(&before, state).flatten().flatten().map(|s| s.key.project.clone());
+    for name in changed.collect::<BTreeSet<_>>() {
+        release(state, name);
+    }
+    adoption::waiting(&before).for_each(|node| mark_up(state, node));
+    if recovery.is_paused() {
+        state.next_task += TASK_GAP;
+        (recovery.resumed, recovery.first_task) = (Some(state.revision), state.next_task());
+    }
+    for finding in adoption::compare(&before, state).into_iter().filter(|finding| !finding.difference.is_empty()) {
+        state.record(finding.service.to_string(), "service-adopted", finding.difference);
+    }
+    Ok(recovery)
+}
+
+/// The leader gives a node that is up time to connect.
+fn mark_up(state: &mut State, id: NodeId) {
+    if let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) {
+        (node.reachability, node.leases_renewed, node.modified) = (Reachability::Up, state.clock, state.revision);
+    }
+    state.record(state.node_name(id), "node-adopted", "its containers are managed again".to_owned());
+}
+
+fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {
+    let assigned = &found.assignment;
+    if let Some(known) = state.tasks.get_mut(&assigned.task).map(Arc::make_mut) {
+        if known.node == node && known.is_wanted() && assigned.desired != Desired::Prepare {
+            (known.desired, known.modified) = (assigned.desired, state.revision);
+            known.succeeds = known.succeeds.filter(|_| assigned.desired == Desired::Stop);
+        }
+        return;
+    }
+    if state.service(&assigned.service).is_none() {
+        state.services.insert(assigned.service.clone(), Arc::new(service::blank(state, assigned)));
+    }
+    let service = Service { volumes: assigned.volumes.clone(), ..(*state.services[&assigned.service]).clone() };
+    let predecessor = state.tasks_in(&service.key, assigned.slot).next().map_or(TaskId(0), |task| task.id);
+    let task = Task {
+        generation: assigned.generation,
+        spec_hash: assigned.spec_hash.clone(),
+        container: assigned.container.clone(),
+        host_ports: assigned.host_ports.clone(),
+        health: assigned.health.clone(),
+        desired: assigned.desired,
+        succeeds: (assigned.desired == Desired::Prepare).then_some(predecessor),
+        lease_ms: assigned.fenced.then(|| service.spec.failover.lease_ms().unwrap_or(FENCE_LEASE_DEFAULT_MS)),
+        ..plan::new_task(state, assigned.task, &service, assigned.slot, node, assigned.addresses[0])
+    };
+    state.resting.remove(&task.addresses[0]);
+    state.next_task = state.next_task.max(task.id.0 + 1);
+    state.insert_task(task);
+    plan::create_volumes(state, &service, node);
+}
+
+/// Volumes that no task has, such as a stopped database's: its next task must find it. A second copy of a volume that
+/// State knows is only listed.
+fn adopt_idle_volumes(state: &mut State, found: impl IntoIterator<Item = (VolumeKey, String)>) {
+    let known = state.clone();
+    let names: BTreeSet<_> = known.volumes().map(|volume| (volume.key.node, volume.docker_name.clone())).collect();
+    for (key, docker_name) in found {
+        if known.node(key.node).is_some()
+            && known.volume(&key).is_none()
+            && !names.contains(&(key.node, docker_name.clone()))
+        {
+            let abandoned = known.volumes_named(&key.project, &key.name).any(|copy| !copy.abandoned);
+            state.volumes.insert(key.clone(), Arc::new(Volume { abandoned, ..state.new_volume(key, docker_name) }));
+        }
+    }
+}
+
+/// A volume may have been moved since the backup: no later task must go back to the old copy.
+fn follow_volumes(state: &mut State, key: &ServiceKey) {
+    let now = state.clone();
+    let used = now.tasks_of(key).filter(|task| task.is_wanted()).flat_map(|task| now.volumes_of(task));
+    for copy in used.flat_map(|volume| now.volumes_named(&key.project, &volume.key.name)) {
+        let is_unused = !now.is_volume_used(copy);
+        if let Some(volume) = state.volumes.get_mut(&copy.key).map(Arc::make_mut) {
+            // A node that comes late does not take back what an operator has decided meanwhile.
+            volume.abandoned = is_unused || volume.abandoned && !now.is_paused();
+        }
+    }
+}
+
+/// Records the project's services as a release, unless the present one says the same.
+fn release(state: &mut State, name: ProjectName) {
+    let present = state.project(&name).cloned();
+    let empty = ProjectSpec { name, services: BTreeMap::new(), volumes: BTreeMap::new(), networks: BTreeSet::new() };
+    let mut spec = present.as_ref().map_or(empty, |project| (**project.spec()).clone());
+    for service in state.services_of(&spec.name).filter(|service| !service.removing && !service.is_one_off()) {
+        spec.services.insert(service.key.service.clone(), (*service.spec).clone());
+        spec.volumes.extend(service.volumes.clone());
+        spec.networks.extend(service.spec.networks.iter().cloned());
+    }
+    project::give_addresses(state, &spec);
+    let is_alive = state.services_of(&spec.name).any(|service| !service.removing);
+    if is_alive && present.as_ref().is_none_or(|project| **project.spec() != spec || project.deletion.is_some()) {
+        project::put_release(state, present.as_deref(), spec, Origin::Adopted);
+    }
+}

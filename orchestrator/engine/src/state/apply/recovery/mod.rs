@@ -1,0 +1,199 @@
+//! From a restored State to a working cluster: a new epoch, the nodes' reports, and their adoption.
+//!
+//! # Guarantees
+//! A restored State may be older than what runs, so it is paused: it plans nothing and has no node up. A report
+//! changes no service until an admin adopts it.
+
+mod adopt;
+mod service;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use proto::id::{NodeId, ServerId, TaskId};
+use proto::identity::Subject;
+use proto::revision::{Epoch, Revision};
+
+use crate::command::Command;
+use crate::model::network::task_hosts;
+use crate::model::{Brake, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep, ServerInfo};
+use crate::outcome::{Outcome, Rejection};
+use crate::state::apply::{node, server, status};
+use crate::state::versions::RECOVERY;
+use crate::state::{State, done};
+
+/// Revisions that a restore skips: clients and nodes have seen some that the backup has not.
+const REVISION_GAP: u64 = 1_000_000_000;
+/// The highest revision or task id that is believed of a node. JSON numbers are exact up to twice this.
+const COUNTER_MAX: u64 = 1 << 52;
+
+pub(super) fn step(state: &mut State, step: &RecoveryStep) -> Outcome {
+    let made = match (step, state.recovery().cloned()) {
+        (RecoveryStep::Restore { server, new_key }, _) => Ok(restore(state, *server, *new_key)),
+        (_, None) => return done(state, false),
+        (RecoveryStep::ReportTask { node, task }, Some(recovery)) => report_task(recovery, *node, task),
+        (RecoveryStep::ReportNode(found), Some(recovery)) => report_node(state, recovery, found),
+        (RecoveryStep::Adopt { force }, Some(recovery)) => adopt::all(state, recovery, *force),
+    };
+    match made {
+        Ok(recovery) => {
+            let changed = state.recovery.replace(Arc::new(recovery)) != state.recovery;
+            done(state, changed)
+        }
+        Err(why) => Outcome::Rejected(Rejection::WrongState(why)),
+    }
+}
+
+/// Adoption would silently undo these commands, or they would start a second copy of what runs.
+pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Outcome> {
+    let changes_tasks = matches!(
+        command,
+        Command::PutProject { .. }
+            | Command::DeleteProject { .. }
+            | Command::DeleteService { .. }
+            | Command::ScaleService { .. }
+            | Command::ChangeLifecycle { .. }
+            | Command::Run { .. }
+            | Command::SteerRollout { .. }
+            | Command::ChangeVolume { .. }
+    );
+    let why = "the cluster was restored and has not taken over what runs; run `ctl cluster adopt` first";
+    (changes_tasks && state.is_paused()).then(|| Outcome::Rejected(Rejection::WrongState(why.to_owned())))
+}
+
+fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
+    // A State that was still paused has learned nothing since its own base.
+    let paused = state.recovery().filter(|recovery| recovery.is_paused());
+    let base = paused.map_or((state.epoch, Revision(state.revision.0 - 1)), |recovery| recovery.base);
+    // By the clock, so that restoring one backup twice gives two epochs.
+    state.epoch = Epoch(u32::try_from(state.wall.0 / 1_000).unwrap_or(0).max(state.epoch.0 + 1));
+    state.revision.0 += REVISION_GAP;
+    state.version = state.version.max(RECOVERY);
+    replace_servers(state, own);
+    if new_key {
+        drop_sealed(state);
+    }
+    // These may have been used or revoked since.
+    state.tokens = only(&state.tokens, |token| matches!(token.grant, Grant::Program { .. }));
+    // A volume that was being deleted may have been made again since, with new data.
+    edit_all(&mut state.volumes, |volume| volume.removing = false);
+    edit_all(&mut state.projects, |project| project.deletion.iter_mut().for_each(|deletion| deletion.volumes = false));
+    let down = Reachability::Down { since: state.clock, since_wall: state.wall };
+    edit_all(&mut state.nodes, |node| (node.reachability, node.brake, node.refill_at) = (down, Brake::Off, None));
+    state.record("cluster".to_owned(), "cluster-restored", format!("from revision {}", base.1));
+    Recovery {
+        base,
+        resumed: None,
+        first_task: state.next_task(),
+        expected: state.nodes().map(|node| (node.info.id, node.info.hostname.clone())).collect(),
+        expected_at: base,
+        reported: BTreeSet::new(),
+        ahead: BTreeMap::new(),
+        volumes: OrdMap::new(),
+        found: OrdMap::new(),
+    }
+}
+
+fn replace_servers(state: &mut State, id: ServerId) {
+    for old in state.servers.keys().copied().collect::<Vec<_>>() {
+        server::remove(state, old);
+    }
+    state.identities = only(&state.identities, |identity| !matches!(identity.subject, Subject::Server(_)));
+    // It announces the rest when it starts. Without any server in State, every server would count as a member.
+    let [peers, operators, program] = Default::default();
+    let (hostname, understands) = (id.to_string(), state.version);
+    server::put(state, &ServerInfo { id, hostname, peers, operators, understands, program, sealing_keys: Vec::new() });
+}
+
+/// Forgets the secrets, the CA, and everybody whom it certified. The nodes may enrol again.
+fn drop_sealed(state: &mut State) {
+    state.blobs = only(&state.blobs, |blob| blob.content.key_id().is_none());
+    (state.authority, state.sealing) = (None, Arc::default());
+    state.identities.clear();
+    state.tokens.clear();
+    state.pardoned = state.nodes.keys().copied().collect();
+}
+
+fn report_task(mut recovery: Recovery, node: NodeId, task: &Arc<FoundTask>) -> Result<Recovery, String> {
+    let id = task.assignment.task;
+    if id.0.max(task.assignment.generation) > COUNTER_MAX || task.assignment.addresses.is_empty() {
+        return Err(format!("the assignment of task {id} is invalid"));
+    }
+    if !recovery.reported.contains(&node) {
+        recovery.found.insert((node, id), task.clone());
+    }
+    Ok(recovery)
+}
+
+fn report_node(state: &mut State, mut recovery: Recovery, found: &FoundNode) -> Result<Recovery, String> {
+    let id = found.info.id;
+    if recovery.reported.contains(&id) {
+        return Ok(recovery);
+    }
+    let subnet_index = check_report(state, &recovery, found)?;
+    let is_new = state.node(id).is_none_or(|known| known.network != found.network);
+    if let Outcome::Rejected(why) = node::register(state, &found.info) {
+        return Err(why.to_string());
+    }
+    state.revision = state.revision.max(found.assigned_at.1).max(found.peers_at.1);
+    if is_new {
+        // It was removed and has joined again since, if it was known.
+        state.tasks_on(id).map(|task| task.id).collect::<Vec<_>>().into_iter().for_each(|task| state.remove_task(task));
+    }
+    if let Some(node) = state.nodes.get_mut(&id).filter(|_| is_new).map(Arc::make_mut) {
+        (node.subnet_index, node.network) = (subnet_index, found.network);
+        node.reachability = Reachability::Down { since: state.clock, since_wall: state.wall };
+    }
+    if found.peers_at > recovery.expected_at && !found.peers.is_empty() {
+        (recovery.expected, recovery.expected_at) = (found.peers.clone(), found.peers_at);
+    }
+    recovery.reported.insert(id);
+    if found.assigned_at > recovery.base {
+        recovery.ahead.insert(id, found.assigned_at);
+        recovery.volumes.extend(found.volumes.iter().cloned());
+    } else {
+        take_statuses(state, &mut recovery, id);
+    }
+    Ok(recovery)
+}
+
+/// Returns the index of the node's subnet, if the report fits into State.
+fn check_report(state: &State, recovery: &Recovery, found: &FoundNode) -> Result<u32, String> {
+    let (id, subnet) = (found.info.id, found.network.cidr());
+    let index = state.ranges.and_then(|r| (0..r.node_count()).find(|index| r.node_network(*index) == found.network));
+    let index = index.ok_or_else(|| format!("the node's subnet {subnet} is not of this cluster's range"))?;
+    if let Some(other) = state.nodes().find(|node| node.subnet_index == index && node.info.id != id) {
+        let name = &other.info.hostname;
+        return Err(format!("the node's subnet {subnet} belongs to {name}; `ctl node remove {name}` frees it"));
+    }
+    let (hosts, mut seen) = (task_hosts(&found.network), BTreeSet::new());
+    let mut addresses = recovery.found_on(id).flat_map(|task| &task.assignment.addresses);
+    let is_sound = addresses.all(|a| matches!(a, IpAddr::V4(v4) if hosts.contains(&u32::from(*v4))) && seen.insert(a));
+    if !is_sound || found.assigned_at.1.max(found.peers_at.1).0 > COUNTER_MAX {
+        return Err("the node's assignments are invalid".to_owned());
+    }
+    Ok(index)
+}
+
+/// Moves the statuses of a node's report into the tasks that State has, and drops the report.
+fn take_statuses(state: &mut State, recovery: &mut Recovery, node: NodeId) {
+    let reports: Vec<(TaskId, _)> =
+        recovery.found_on(node).map(|task| (task.assignment.task, task.status.clone())).collect();
+    status::report(state, node, &reports);
+    for (task, _) in reports {
+        recovery.found.remove(&(node, task));
+    }
+}
+
+fn only<K: Ord + Clone, V>(table: &OrdMap<K, Arc<V>>, keeps: impl Fn(&V) -> bool) -> OrdMap<K, Arc<V>> {
+    table.clone().into_iter().filter(|(_, value)| keeps(value)).collect()
+}
+
+fn edit_all<K: Ord + Clone, V: Clone>(table: &mut OrdMap<K, Arc<V>>, edit: impl Fn(&mut V)) {
+    for (key, mut value) in table.clone() {
+        edit(Arc::make_mut(&mut value));
+        table.insert(key, value);
+    }
+}

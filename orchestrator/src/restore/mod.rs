@@ -1,0 +1,107 @@
+//! The subcommands of `orchestrator` that prepare the data directory of a stopped server, and exit.
+//!
+//! Nothing is changed unless the source can be read and the sealing key fits. Called by `program`.
+
+pub mod backup_file;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use clap::{Args, Subcommand};
+use proto::id::{ClusterId, ServerId};
+use proto::ranges::{Cidr, Ranges};
+
+use crate::disk;
+use crate::engine::model::{Asker, RecoveryStep};
+use crate::engine::{Command, Outcome, Stamped, State, apply};
+use crate::pki::sealer::Sealer;
+use crate::raft::{Clock, OfflineLog, SystemClock};
+
+#[derive(Debug, Subcommand)]
+pub enum Preparation {
+    /// Make this the only server, with the state of a backup
+    Restore {
+        file: PathBuf,
+        #[command(flatten)]
+        key: KeyChoice,
+    },
+    /// Make this the only server, with the state that it has
+    Recover(KeyChoice),
+    /// Make this the only server of a cluster whose state is lost, to adopt what its nodes run
+    Rebuild { cluster: ClusterId, containers: Cidr, services: Cidr },
+    /// Move this server's data and sealing key aside, so that it can join as a new one
+    Reset,
+}
+
+#[derive(Debug, Args)]
+pub struct KeyChoice {
+    /// Make a new sealing key and certificate authority: secrets are dropped, and everybody has to join again
+    #[arg(long)]
+    new_key: bool,
+}
+
+/// Returns what to tell the operator.
+pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyhow::Result<Vec<String>> {
+    let log = OfflineLog::open(data_dir)?;
+    let (mut state, new_key) = match preparation {
+        Preparation::Restore { file, key } => (backup_file::read(file)?, key.new_key),
+        Preparation::Recover(key) => (log.replay()?, key.new_key),
+        Preparation::Rebuild { cluster, containers, services } => {
+            let (mut state, ranges) = (State::empty(), Ranges { containers: *containers, services: *services }.into());
+            change(&mut state, Command::Bootstrap { cluster: *cluster, ranges })?;
+            (state, false)
+        }
+        Preparation::Reset => return Ok(kept([log.move_aside()?, move_key_aside(seal_key)?])),
+    };
+    ensure!(
+        state.cluster().is_some(),
+        "{} holds no cluster; recover on a server that has its data, or restore a backup",
+        data_dir.display()
+    );
+    if !new_key {
+        check_key(&state, seal_key)?;
+    }
+    let server = ServerId(getrandom::u64().map_err(|e| anyhow::anyhow!("cannot generate a server id: {e}"))?.max(1));
+    change(&mut state, Command::Recover { step: RecoveryStep::Restore { server, new_key } })?;
+    let old_key = if new_key { move_key_aside(seal_key)? } else { None };
+    Sealer::open(seal_key, true)?;
+    Ok(kept([log.replace(server, state)?, old_key]))
+}
+
+fn change(state: &mut State, command: Command) -> anyhow::Result<()> {
+    let by = Some(Asker { who: "local".to_owned(), from: String::new() });
+    match apply(state, &Stamped { at: state.clock(), wall: SystemClock::default().wall(), request: None, by, command })
+    {
+        Outcome::Rejected(why) => bail!(why),
+        _ => Ok(()),
+    }
+}
+
+fn check_key(state: &State, path: &Path) -> anyhow::Result<()> {
+    let Some(needed) = state.key_in_use() else { return Ok(()) };
+    let sealer = path.exists().then(|| Sealer::open(path, false)).transpose()?;
+    ensure!(
+        sealer.is_some_and(|sealer| sealer.holds(needed)),
+        "the secrets and the certificate authority are sealed with key {needed}, which is not in {}. Copy the key file \
+         there, with mode 0600. If it is lost, add --new-key: secrets are dropped, and everybody has to join again",
+        path.display()
+    );
+    Ok(())
+}
+
+fn move_key_aside(path: &Path) -> anyhow::Result<Option<PathBuf>> {
+    if !path.exists() {
+        return Ok(None);
+    }
+    let aside = disk::unused_path(|number| path.with_added_extension(format!("before-{number}")));
+    std::fs::rename(path, &aside).with_context(|| format!("cannot move {} aside", path.display()))?;
+    Ok(Some(aside))
+}
+
+fn kept(paths: [Option<PathBuf>; 2]) -> Vec<String> {
+    paths
+        .into_iter()
+        .flatten()
+        .map(|path| format!("kept {}; delete it once the cluster works", path.display()))
+        .collect()
+}
