@@ -43,6 +43,16 @@ clean-check: ## does the test suite leave the machine as it was?
 update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of which may fail; prints the figures
 	@packaging/update-load
 
+.PHONY: gateway gateway-bench
+gateway: ## the gateway's tests at full length: 1 000 000 requests, 20 updates, 10 000 000 fuzzed requests; needs root
+	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_CERTIFICATE_SECONDS=180 \
+	  packaging/test --profile long -E 'binary(docker_gateway)'
+	WHERRY_FUZZ=10000000 cargo test --profile fuzz --locked -p gateway fuzz
+
+gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those three and wrk
+	cargo build --release --locked -p gateway --example standalone
+	tests/gateway-bench $(or $(CARGO_TARGET_DIR),target)/release/examples/standalone
+
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
 	  packaging/test --profile long -E 'binary(docker_network)'

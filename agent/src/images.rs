@@ -7,6 +7,7 @@ pub mod garbage_collection;
 use futures_util::{StreamExt, stream};
 use proto::id::TaskId;
 use proto::image_name::is_same_repository;
+use proto::spec::Protocol;
 use proto::v1;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,6 +46,9 @@ async fn one(
     is_for(&info.platform, question.platform.as_deref()).then(|| v1::ImageAnswer {
         digest: digest(&info, &question.image).unwrap_or_default().to_owned(),
         created_unix_ms: info.created.map_or(0, |at| at.0),
+        lowest_port: Some(
+            info.exposed.iter().filter(|e| e.protocol == Protocol::Tcp).map(|e| u32::from(e.port)).min().unwrap_or(0),
+        ),
         id: info.id,
     })
 }

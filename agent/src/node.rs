@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::config::{AgentError, Config};
 use crate::dataplane::gate::NetworkGate;
 use crate::dataplane::protocol::DataplaneDir;
-use crate::dataplane::{client, containers, key_rotation, planner, server};
+use crate::dataplane::{certificates, client, containers, key_rotation, planner, server};
 use crate::fence::Fence;
 use crate::files::Files;
 use crate::halt::stop_all;
@@ -81,7 +81,7 @@ async fn run_with(
     };
     let host = if let Link::Host(host) = &link { Some(Arc::clone(host)) } else { None };
     let blobs = Arc::new(ServerBlobs { link: link.clone(), node });
-    let files = Arc::new(Files::open(&config.data_dir, blobs)?);
+    let files = Arc::new(Files::open(&config.data_dir, blobs.clone())?);
     tracing::info!(%node, tasks = set.as_ref().map_or(0, |s| s.tasks.len()), "starting the agent");
 
     let reporter = Reporter::default();
@@ -89,6 +89,7 @@ async fn run_with(
     let (endpoints, endpoints_seen) = watch::channel(Arc::new(table));
     let (view, view_seen) = watch::channel(View::default());
     let (interfaces, interfaces_seen) = watch::channel(None);
+    let (pems, pems_seen) = watch::channel(Default::default());
     let (plans, plans_seen) = watch::channel(None);
     let (status, status_seen) = watch::channel(None);
     let (firewall_problem, firewall_problem_seen) = watch::channel(String::new());
@@ -101,12 +102,16 @@ async fn run_with(
     let (sets, views) = (|| accepted_seen.clone(), || view_seen.clone());
     let dataplane_dir = || DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane);
     let (connections, mut gate) = (Connections::default(), NetworkGate::default());
-    rooms.spawn(until(stop.clone(), planner::run(sets(), endpoints_seen.clone(), views(), interfaces_seen, plans)));
+    rooms.spawn(until(
+        stop.clone(),
+        planner::run(sets(), endpoints_seen.clone(), views(), interfaces_seen, pems_seen, plans),
+    ));
     let history = if runtime.access().is_some() { NodeHistory::of(&config.data_dir) } else { NodeHistory::default() };
     let sampler = Sampler { history: history.clone(), sets: sets(), views: views() };
     if mode == DataplaneMode::Process {
         rooms.spawn(until(stop.clone(), sampler.clone().run()));
         gate = NetworkGate(Some(status_seen.clone()));
+        rooms.spawn(until(stop.clone(), certificates::fetch(endpoints_seen.clone(), blobs, pems)));
         let keys = Keys::in_dir(dataplane_dir()?.path());
         rooms.spawn(until(stop.clone(), key_rotation::start(keys, node, endpoints_seen, advertised)));
         rooms.spawn(until(stop.clone(), client::run(dataplane_dir()?, plans_seen.clone(), status)));
@@ -115,7 +120,7 @@ async fn run_with(
         rooms.spawn(until(stop.clone(), self_test::run(plans_seen, firewall_problem)));
         rooms.spawn(until(stop.clone(), host_checks::run(Arc::clone(&runtime), Arc::clone(&ledger), host_problems)));
     } else {
-        rooms.spawn(server::serve(plans_seen, status, None, Sockets::default(), stop.clone()));
+        rooms.spawn(server::serve(plans_seen, status, None, None, Sockets::default(), stop.clone()));
     }
     rooms.spawn(until(
         stop.clone(),
@@ -125,7 +130,14 @@ async fn run_with(
     rooms.spawn(images::garbage_collection::keep(own, Arc::clone(&runtime), link.clone(), node, stop.clone()));
     let logs = LogStreams::new(Arc::clone(&runtime), link.clone());
     let (streams, requests) = tokio::sync::mpsc::unbounded_channel();
-    let served = Streams { sampler, runtime: Arc::clone(&runtime), link: link.clone(), sets: sets(), views: views() };
+    let served = Streams {
+        sampler,
+        data_dir: config.data_dir.clone(),
+        runtime: Arc::clone(&runtime),
+        link: link.clone(),
+        sets: sets(),
+        views: views(),
+    };
     rooms.spawn(served.run(requests, stop.clone()));
     let session = Session {
         link,

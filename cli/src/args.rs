@@ -4,6 +4,7 @@
 
 mod access;
 mod dev;
+mod gateway;
 mod host;
 mod maintenance;
 mod manifest;
@@ -20,6 +21,7 @@ use crate::name::kind::NameKind;
 
 pub use access::*;
 pub use dev::*;
+pub use gateway::*;
 pub use host::*;
 pub use maintenance::*;
 pub use manifest::*;
@@ -123,6 +125,8 @@ pub enum Command {
     Rebalance(RebalanceArgs),
     /// List, copy, give up and remove volumes
     Volume(VolumeArgs),
+    /// Set up HTTPS: certificates, ports, access log
+    Gateway(GatewayArgs),
     /// Choose which servers vote, or remove one
     Server(ServerArgs),
     /// Make, join or leave a cluster; change its settings or its key

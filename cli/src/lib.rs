@@ -136,6 +136,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             NodeCommand::Revoke(revoke) => command::node::revoke(session, &revoke.node).await,
             NodeCommand::Remove(remove) => command::node::remove(session, remove).await,
         },
+        Command::Gateway(args) => Box::pin(command::gateway::run(session, &args.command)).await,
         Command::Rebalance(args) => command::drain::rebalance(session, args).await,
         Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
         Command::Hosts(args) => match &args.command {

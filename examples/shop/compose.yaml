@@ -9,6 +9,7 @@ services:
     command: ["front"]
     ports:
       - "${SHOP_PORT:-8080}:8080"
+    x-wherry: {http: {host: shop.localhost}}
     depends_on:
       user:
         condition: service_started

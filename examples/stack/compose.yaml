@@ -18,6 +18,7 @@ services:
     restart: always
     ports:
       - "${STACK_PORT:-8082}:80"
+    x-wherry: {http: {host: stack.localhost}}
     environment:
       # Tells the template which resolver this container has.
       NGINX_ENTRYPOINT_LOCAL_RESOLVERS: "1"

@@ -3,10 +3,12 @@
 pub mod access;
 pub mod api;
 pub mod audit_log;
+mod certificates;
 mod disk;
 pub mod dispatcher;
 pub mod enrolment;
 pub mod forward;
+mod image_ports;
 mod images;
 pub mod leader;
 pub mod listener;

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::{self, Gate, Refusals};
 use crate::api::{Api, ApiContext, ServerSelf};
 use crate::audit_log;
+use crate::certificates::CertificateStore;
 use crate::dispatcher::Dispatcher;
 use crate::engine::model::{Ranges, ServerInfo};
 use crate::engine::{Command, Outcome, STATE_VERSION};
@@ -206,12 +207,21 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
         servers: ServersDoor::new(raft.clone(), sealer.clone()),
         forward,
     };
+    let store = CertificateStore {
+        raft: raft.clone(),
+        sealer: sealer.clone(),
+        clock: clock.clone(),
+        dispatcher: rooms.dispatcher.clone(),
+        data_dir: config.data_dir.clone(),
+    };
     let (refusals, noted) = Refusals::new();
     let local = Gate::local(raft.state(), clock.clone(), refusals.clone());
     let mut tasks = vec![
         leading,
         tokio::spawn(access::refusals::keep(noted, raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(audit_log::follow(raft.state(), stop.clone())),
+        tokio::spawn(crate::certificates::run(store, stop.clone())),
+        tokio::spawn(crate::image_ports::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),
         tokio::spawn(rotation::hold(raft.clone(), sealer.clone(), peers.clone(), stop.clone())),

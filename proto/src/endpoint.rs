@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use crate::gateway::GatewayTable;
 use crate::id::{NodeId, ServiceKey, ServiceName, Slot, TaskId};
 use crate::overlay::OverlayNode;
 use crate::ranges::Ranges;
@@ -36,6 +37,8 @@ pub struct EndpointTable {
     /// Every node of the cluster, lost ones too.
     #[serde(default)]
     pub nodes: Vec<OverlayNode>,
+    #[serde(default, skip_serializing_if = "GatewayTable::is_empty")]
+    pub gateway: Arc<GatewayTable>,
 }
 
 impl EndpointTable {
@@ -62,15 +65,25 @@ impl EndpointTable {
         }
         let same_nodes = self.nodes == old.nodes;
         let nodes = if same_nodes { Vec::new() } else { self.nodes.clone() };
-        EndpointChanges { changed: EndpointTable { services, nodes, ..*self }, removed, same_nodes }
+        let gateway_changed = self.gateway != old.gateway;
+        let gateway = if gateway_changed { Arc::clone(&self.gateway) } else { Arc::default() };
+        EndpointChanges {
+            changed: EndpointTable { services, nodes, gateway, ..*self },
+            removed,
+            same_nodes,
+            gateway_changed,
+        }
     }
 
     /// Turns the table that the changes were taken against into the one they were taken from.
-    pub fn apply(&mut self, EndpointChanges { changed, removed, same_nodes }: EndpointChanges) {
+    pub fn apply(&mut self, EndpointChanges { changed, removed, same_nodes, gateway_changed }: EndpointChanges) {
         (self.epoch, self.revision, self.ranges) = (changed.epoch, changed.revision, changed.ranges);
         self.services.extend(changed.services);
         for key in &removed {
             self.services.remove(key);
+        }
+        if gateway_changed {
+            self.gateway = changed.gateway;
         }
         if !same_nodes {
             self.nodes = changed.nodes;
@@ -87,6 +100,9 @@ pub struct EndpointChanges {
     pub removed: Vec<ServiceKey>,
     /// The nodes are as before, and left out.
     pub same_nodes: bool,
+    /// Otherwise the gateway's table is as before, and left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gateway_changed: bool,
 }
 
 /// For each draining task of a node, the names of the nodes that may still send it new connections.

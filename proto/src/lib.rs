@@ -10,6 +10,7 @@ pub mod convert;
 pub mod digest;
 pub mod duration;
 pub mod endpoint;
+pub mod gateway;
 pub mod hello;
 pub mod id;
 pub mod identity;
@@ -33,6 +34,8 @@ pub mod spec;
 pub mod states;
 pub mod streams;
 pub mod task_state;
+
+pub use proto_route as route;
 
 /// Request metadata for `Control.GetSnapshot`: answer from the local State, even if stale, instead of the leader's.
 pub const STALE: &str = "wherry-stale";

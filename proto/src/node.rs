@@ -69,6 +69,9 @@ pub struct NodeConditions {
     /// The latest repair of the node's rules or routes. Each new text becomes an event.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub network_repair: String,
+    /// Why the gateway lacks a port or a certificate; empty if it does not.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub gateway_problem: String,
 }
 
 /// One published port on one node.

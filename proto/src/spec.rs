@@ -17,8 +17,9 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::id::{ProjectName, ServiceName};
+use crate::id::{BlobDigest, ProjectName, ServiceName};
 use crate::limits::{DRAIN_DEFAULT_MS, UPDATE_DEADLINE_DEFAULT_MS, UPDATE_MONITOR_DEFAULT_MS};
+use crate::route::Route;
 pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
@@ -30,7 +31,7 @@ pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
 
 /// The version of State that knows services which are complete once they end by themselves.
 const COMPLETES: u32 = 10;
-/// The version of State that has service addresses and separate networks.
+/// The version of State that has service addresses, separate networks and routes.
 const CONNECTIVITY: u32 = 10;
 
 /// A whole project as applied.
@@ -58,6 +59,7 @@ impl ProjectSpec {
         self.services.values_mut().filter(unknown).for_each(|s| s.restart = RestartPolicy::Always);
         for service in self.services.values_mut().filter(|_| version < CONNECTIVITY) {
             service.connectivity.take_if(|connectivity| !connectivity.is_binding());
+            service.routes.retain(|route| !route.from_labels);
         }
         self
     }
@@ -116,9 +118,19 @@ pub struct ServiceSpec {
     /// reach each other.
     #[serde(default, skip_serializing_if = "is_default")]
     pub connectivity: Option<Connectivity>,
+    /// How the gateway reaches it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routes: Vec<Route>,
 }
 
 impl ServiceSpec {
+    /// The configs and secrets that it uses, with their names.
+    pub fn blobs(&self) -> impl Iterator<Item = (BlobKind, &str, BlobDigest)> {
+        let files = self.container.files.iter().map(|file| (file.kind, file.name.as_str(), file.digest.clone()));
+        let secrets = self.routes.iter().flat_map(|route| &route.certificate);
+        files.chain(secrets.map(|secret| (BlobKind::Secret, secret.name.as_str(), BlobDigest(secret.digest.clone()))))
+    }
+
     /// How many tasks it has, in words: `3`, or `one on each node`.
     pub fn how_many(&self) -> String {
         match self.mode {
@@ -494,6 +506,7 @@ impl Default for ServiceSpec {
             labels: BTreeMap::new(),
             drain_ms: DRAIN_DEFAULT_MS,
             drain_fixed: false,
+            routes: Vec::new(),
             failover: Failover::default(),
             links: BTreeMap::new(),
             connectivity: None,

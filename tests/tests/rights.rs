@@ -81,6 +81,7 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
         }
         "Run" => v1::RunRequest { service, ..Default::default() }.encode_to_vec(),
         "GetContainer" => v1::GetContainerRequest { service }.encode_to_vec(),
+        "GetGateway" => v1::GetGatewayRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "GetUsage" => v1::GetUsageRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "GetPreviousLogs" => {
             let targets = vec![v1::LogTarget { project: project.into(), ..Default::default() }];

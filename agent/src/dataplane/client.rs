@@ -6,11 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::endpoint::EndpointTable;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::certificates::Certificates;
 use super::protocol::{ControlRequest, DataplaneDir, DataplaneStatus, line};
 use crate::network::plan::NetworkPlan;
 use crate::publish::publish;
@@ -18,6 +20,7 @@ use crate::publish::publish;
 const CONNECT_EVERY: Duration = Duration::from_millis(20);
 /// Pause after a data plane could not be started.
 const START_AGAIN: Duration = Duration::from_secs(1);
+const METRICS_WITHIN: Duration = Duration::from_secs(2);
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 
 type Plans = watch::Receiver<Option<Arc<NetworkPlan>>>;
@@ -76,10 +79,14 @@ async fn exchange(
     let send = async {
         outgoing.write_all(&line(&ControlRequest::Attach { program: program.to_owned() })?).await?;
         plans.mark_changed();
-        let mut sent = Arc::default();
+        let (mut sent, mut sent_certificates) = (Arc::<EndpointTable>::default(), Certificates::new());
         while plans.changed().await.is_ok() {
             let Some(plan) = plans.borrow_and_update().clone() else { continue };
-            let rest = Box::new(NetworkPlan { table: Arc::default(), ..(*plan).clone() });
+            // The data plane keeps the certificates that it has, for as long as the table names them.
+            let is_known = sent_certificates == plan.certificates && sent.gateway == plan.table.gateway;
+            sent_certificates = plan.certificates.clone();
+            let certificates = if is_known { Certificates::new() } else { plan.certificates.clone() };
+            let rest = Box::new(NetworkPlan { table: Arc::default(), certificates, ..(*plan).clone() });
             outgoing.write_all(&line(&ControlRequest::Plan(rest, plan.table.changes_since(&sent)))?).await?;
             sent = Arc::clone(&plan.table);
         }
@@ -105,4 +112,13 @@ pub async fn stop(dir: &DataplaneDir) -> io::Result<()> {
     // The connection ends or breaks with the process; either will do.
     let _ = timeout(STOP_WITHIN, stream.read_to_end(&mut Vec::new())).await?;
     Ok(())
+}
+
+/// The gateway's metrics; empty if it has never had a route.
+pub async fn gateway_metrics(agent_dir: &Path) -> io::Result<String> {
+    let (dir, mut text) = (DataplaneDir::open(agent_dir)?, String::new());
+    let mut stream = UnixStream::connect(dir.socket()).await?;
+    stream.write_all(&line(&ControlRequest::Metrics)?).await?;
+    timeout(METRICS_WITHIN, stream.read_to_string(&mut text)).await??;
+    Ok(text)
 }

@@ -11,6 +11,7 @@ use proto::id::TaskId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::certificates::Certificates;
 use crate::network::plan::{Interface, LocalTask, NetworkPlan};
 use crate::publish::publish;
 use crate::worker::View;
@@ -27,6 +28,7 @@ pub async fn run(
     mut tables: watch::Receiver<Arc<EndpointTable>>,
     mut views: watch::Receiver<View>,
     mut interfaces: watch::Receiver<Option<BTreeMap<Ipv4Addr, Interface>>>,
+    mut certificates: watch::Receiver<Certificates>,
     plans: watch::Sender<Option<Arc<NetworkPlan>>>,
 ) {
     let mut updates = Updates::default();
@@ -49,6 +51,7 @@ pub async fn run(
                 interfaces: interfaces.borrow_and_update().clone(),
                 changing,
                 paused,
+                certificates: certificates.borrow_and_update().clone(),
             };
             publish(&plans, Some(Arc::new(plan)));
         }
@@ -58,6 +61,7 @@ pub async fn run(
             Ok(()) = tables.changed() => {}
             Ok(()) = views.changed() => {}
             Ok(()) = interfaces.changed() => {}
+            Ok(()) = certificates.changed() => {}
             () = tokio::time::sleep_until(deadline.copied().unwrap_or(now)), if deadline.is_some() => {}
             else => return,
         }

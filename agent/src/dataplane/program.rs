@@ -8,11 +8,12 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::Parser;
+use gateway::Gateway;
 use proto::endpoint::EndpointTable;
 use sd_notify::NotifyState;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::ingress::Ingress;
 use super::protocol::{ControlRequest, DataplaneDir, DataplaneStatus, PROGRAM_NAME, line};
 use super::{client, handover, server};
 use crate::network::kernel::{self, Kernel};
@@ -94,6 +96,7 @@ struct Dataplane {
     plan: watch::Sender<Option<Arc<NetworkPlan>>>,
     status: watch::Receiver<Option<DataplaneStatus>>,
     sockets: Sockets,
+    gateway: Arc<OnceLock<Gateway>>,
     stop: CancellationToken,
     /// Held during a handover, so that the plan stays the one that the successor got.
     frozen: tokio::sync::Mutex<()>,
@@ -116,7 +119,9 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     let (has_plan, plan) = (plan.is_some(), watch::Sender::new(plan.map(Arc::new)));
     let (report, mut status) = watch::channel(None);
     let kernel = Kernel::new(Launcher { dir: dir.path(), program: "/proc/self/exe".into(), called: PROGRAM_NAME });
-    let serving = server::serve(plan.subscribe(), report, Some(kernel), sockets.clone(), stop.clone());
+    let ingress = Ingress::new(dir.file("access.log"), sockets.clone());
+    let gateway = Arc::clone(&ingress.gateway);
+    let serving = server::serve(plan.subscribe(), report, Some(kernel), Some(ingress), sockets.clone(), stop.clone());
     let serving = tokio::spawn(serving);
     status.wait_for(|status| status.is_some() || !has_plan).await?;
     // There may be no service manager, and the file is only for people.
@@ -126,7 +131,7 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     dir.handle.unlock()?;
     tracing::info!(took_over = predecessor.is_some(), "the data plane serves");
 
-    let dataplane = Arc::new(Dataplane { dir, plan, status, sockets, stop, frozen: Default::default() });
+    let dataplane = Arc::new(Dataplane { dir, plan, status, sockets, gateway, stop, frozen: Default::default() });
     let mut connections = JoinSet::new();
     tokio::select! {
         () = dataplane.accept(control, &mut connections) => {}
@@ -178,6 +183,9 @@ impl Dataplane {
                 self.stop.cancel();
                 // The caller knows that the ports are free when this connection closes.
                 std::future::pending().await
+            }
+            ControlRequest::Metrics => {
+                stream.write_all(self.gateway.get().map(Gateway::metrics).unwrap_or_default().as_bytes()).await
             }
             ControlRequest::Plan(..) => Err(io::ErrorKind::InvalidData.into()),
         }
@@ -254,6 +262,7 @@ impl Dataplane {
         let write = move || {
             let _alone = WRITING.lock();
             let (plan, beside) = (plans.borrow().clone(), path.with_extension("new"));
+            let plan = plan.map(|plan| NetworkPlan { certificates: Default::default(), ..(*plan).clone() });
             std::fs::write(&beside, line(&plan)?).and_then(|()| std::fs::rename(&beside, &path))
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {

@@ -35,6 +35,8 @@ pub(super) enum ControlRequest {
     /// A successor asks for the plan and the sockets.
     TakeOver,
     Stop,
+    /// Is answered with the gateway's metrics as text.
+    Metrics,
 }
 
 /// Sent to the agent whenever it changes.
@@ -52,6 +54,8 @@ pub struct DataplaneStatus {
     pub failure: String,
     /// What is wrong although the node works.
     pub warning: String,
+    /// What the gateway lacks, a line for each.
+    pub gateway_problem: String,
     /// The latest repair of rules or routes, in words.
     pub repair: String,
     /// The ranges that tunnels lead to, and the smallest MTU among the tunnels; `None` without any.

@@ -7,6 +7,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::ingress::Ingress;
 use super::protocol::DataplaneStatus;
 use crate::dns::resolver::Resolver;
 use crate::dns::zone::Zone;
@@ -22,11 +23,12 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const OVERLAPS_EVERY: Duration = Duration::from_secs(10);
 
 /// Serves until `stop`, or after a handover until the last connection has ended. `status` is `None` until the first plan
-/// is in effect. Without a `kernel`, only names and ports are served.
+/// is in effect. Without `kernel` and `ingress`, only names and ports are served.
 pub async fn serve(
     mut plans: watch::Receiver<Option<Arc<NetworkPlan>>>,
     status: watch::Sender<Option<DataplaneStatus>>,
     kernel: Option<Kernel>,
+    mut ingress: Option<Ingress>,
     sockets: Sockets,
     stop: CancellationToken,
 ) {
@@ -51,11 +53,13 @@ pub async fn serve(
             }
             let zone = Arc::clone(&zone.borrow());
             // Rules before ports: a successor must not accept clients before it can pass their addresses on.
-            let mut now = rules.reconcile(&plan, zone).await;
+            let mut now = rules.reconcile(&plan, Arc::clone(&zone)).await;
             if let Err(failure) = resolver.follow(&plan) {
                 now.failure = failure;
             }
             now.forwards = forwarder.adjust(&plan.forwards).await;
+            // Before the status confirms this table: a draining task is stopped on that word.
+            now.gateway_problem = ingress.as_mut().map(|ingress| ingress.follow(&plan, &zone)).unwrap_or_default();
             sockets.close_unclaimed();
             publish(&status, Some(now));
         }
@@ -67,7 +71,8 @@ pub async fn serve(
             () = tokio::time::sleep(CHECK_EVERY) => {}
         }
     }
-    tokio::join!(resolver.close(), forwarder.close());
+    let requests = async { stop.run_until_cancelled(ingress?.close()).await };
+    tokio::join!(resolver.close(), forwarder.close(), requests);
 }
 
 /// The kernel's part of the work, and what is reported of it.

@@ -71,7 +71,7 @@ impl Sampler {
                 joined.insert(series.task, series);
             }
         }
-        v1::GetUsageResponse { series: joined.into_values().collect(), problems }
+        v1::GetUsageResponse { series: joined.into_values().collect(), problems, ..Frame::default() }
     }
 
     /// The first frame from each of `SAMPLES` moments on, and what is missing.
@@ -118,6 +118,7 @@ fn frame(set: Option<&AssignmentSet>, view: &View) -> Frame {
     });
     let problem = view.pids.is_none().then(|| "cannot ask its Docker Engine which containers run".to_owned());
     Frame {
+        gateway_metrics: String::new(),
         series: kernel::of_node(root).map(series).into_iter().chain(tasks).collect(),
         problems: Vec::from_iter(problem),
     }

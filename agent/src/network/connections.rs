@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 const ESTABLISHED: &str = "01";
 const SYN_RECEIVED: &str = "03";
 const CLOSE_WAIT: &str = "08";
-const LISTEN: &str = "0A";
+pub(super) const LISTEN: &str = "0A";
 
 /// Addresses of draining tasks that still have clients. The worker asks before it stops one.
 #[derive(Debug, Clone, Default)]
@@ -38,7 +38,7 @@ pub(super) fn takes_udp6(pid: i64, port: u16) -> bool {
     socket_table(pid, "udp6").contains(&format!(": {:032}:{port:04X} ", 0))
 }
 
-fn socket_table(pid: i64, protocol: &str) -> String {
+pub(super) fn socket_table(pid: i64, protocol: &str) -> String {
     std::fs::read_to_string(format!("/proc/{pid}/net/{protocol}")).unwrap_or_default()
 }
 

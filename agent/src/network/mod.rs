@@ -14,6 +14,7 @@ pub mod nftables;
 pub mod overlay;
 pub mod peer_probe;
 pub mod plan;
+pub mod port_holder;
 mod routes;
 pub mod ruleset;
 pub mod service_elements;

@@ -10,6 +10,7 @@ use proto::id::{ClusterId, NodeId, ServiceKey, TaskId};
 use proto::ranges::Cidr;
 use serde::{Deserialize, Serialize};
 
+use crate::dataplane::certificates::Certificates;
 use crate::dns::zone::{LocalClient, OwnView, Zone};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +31,9 @@ pub struct NetworkPlan {
     pub changing: BTreeSet<Ipv4Addr>,
     /// Tasks about to get their stop signal: new connections wait, so that none is accepted and then dropped.
     pub paused: BTreeSet<Ipv4Addr>,
+    /// The gateway's, with their keys. Left out of the saved plan.
+    #[serde(default)]
+    pub certificates: Certificates,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +73,7 @@ impl NetworkPlan {
             interfaces: None,
             changing: BTreeSet::new(),
             paused: BTreeSet::new(),
+            certificates: Certificates::new(),
         }
     }
 
@@ -81,6 +86,9 @@ impl NetworkPlan {
         self.interfaces = self.interfaces.or_else(|| previous.interfaces.clone());
         if (self.table.epoch, self.table.revision) < (previous.table.epoch, previous.table.revision) {
             self.table = Arc::clone(&previous.table);
+        }
+        for (name, pem) in previous.certificates.iter().filter(|(name, _)| self.table.gateway.has_certificate(name)) {
+            self.certificates.entry(name.clone()).or_insert_with(|| pem.clone());
         }
         self
     }

@@ -5,6 +5,7 @@ use tokio::sync::watch;
 
 use crate::dataplane::protocol::DataplaneStatus;
 use crate::host_checks::HostProblems;
+use crate::network::port_holder;
 use crate::publish::publish;
 use crate::worker::View;
 
@@ -17,16 +18,23 @@ pub(crate) async fn keep(
     conditions: watch::Sender<NodeConditions>,
 ) {
     let first_of = |one: String, other: String| if one.is_empty() { other } else { one };
+    let (mut reported, mut gateway_problem) = (String::new(), String::new());
     loop {
         let of_worker = view.borrow_and_update().conditions.clone();
         let status = dataplane.borrow_and_update().clone().unwrap_or_default();
         let of_host = host.borrow_and_update().clone();
+        if reported != status.gateway_problem {
+            reported.clone_from(&status.gateway_problem);
+            let named = tokio::task::spawn_blocking(move || port_holder::named(&status.gateway_problem)).await;
+            gateway_problem = named.unwrap_or_else(|_| reported.clone());
+        }
         let now = NodeConditions {
             engine_problem: first_of(first_of(of_worker.engine_problem, of_host.engine), status.failure),
             disk_problem: of_host.disk,
             certificate_problem: of_host.certificate,
             network_problem: first_of(firewall_problem.borrow_and_update().clone(), status.warning),
             network_repair: status.repair,
+            gateway_problem: gateway_problem.clone(),
             forwards: status.forwards,
             ..of_worker
         };

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
+use crate::dataplane::client::gateway_metrics;
 use crate::history::Sampler;
 use crate::runtime::access::ContainerAccess;
 use crate::runtime::{ContainerRuntime, RuntimeError};
@@ -38,6 +39,7 @@ pub struct Streams {
     pub runtime: Arc<dyn ContainerRuntime>,
     pub link: Link,
     pub sampler: Sampler,
+    pub data_dir: std::path::PathBuf,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
     pub views: watch::Receiver<View>,
 }
@@ -132,7 +134,14 @@ impl Streams {
             Some(Action::PortForward(to)) => {
                 outputs.while_open(port_forward::relay(&target()?, to.port, inputs, outputs)).await?;
             }
-            Some(Action::Usage(request)) => outputs.send(Output::Usage(self.sampler.usage(&request).await)).await?,
+            Some(Action::Usage(request)) => {
+                let mut usage = self.sampler.usage(&request).await;
+                if request.gateway_metrics {
+                    // A data plane that is away is a condition of the node; the containers' figures still count.
+                    usage.gateway_metrics = gateway_metrics(&self.data_dir).await.unwrap_or_default();
+                }
+                outputs.send(Output::Usage(usage)).await?;
+            }
             Some(Action::PreviousLogs(request)) => {
                 outputs.send(Output::PreviousLogs(self.sampler.history.previous_logs(request).await)).await?;
             }

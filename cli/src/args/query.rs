@@ -30,6 +30,9 @@ pub enum Kind {
     /// Volumes.
     #[value(alias = "volume", alias = "vol")]
     Volumes,
+    /// Routes of the gateway.
+    #[value(alias = "route")]
+    Routes,
     /// Events.
     #[value(alias = "event", alias = "ev")]
     Events,
@@ -128,7 +131,7 @@ pub struct DescribeArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = WHY_HELP)]
 pub struct WhyArgs {
-    /// A service, slot, project or node, with its kind in front if the name is ambiguous; or two services
+    /// A service, slot, project, node or URL, with its kind in front if the name is ambiguous; or two services
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = NameKind::Anything)]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -146,6 +149,7 @@ impl WhyArgs {
                 "service" | "svc" | "task" => Ok((Some(WhyKind::Service), name)),
                 "project" | "proj" => Ok((Some(WhyKind::Project), name)),
                 "node" | "no" => Ok((Some(WhyKind::Node), name)),
+                "route" if name.contains(['.', '/']) => Ok((Some(WhyKind::Route), name)),
                 caller => Ok((Some(WhyKind::Reach(caller)), name)),
             },
             _ => Err(Failure::usage("name one service, project or node")),
@@ -160,6 +164,8 @@ pub enum WhyKind<'a> {
     Service,
     Project,
     Node,
+    /// A host, a URL or a route's name.
+    Route,
     /// Whether the service named here reaches the other.
     Reach(&'a str),
 }
@@ -277,7 +283,7 @@ pub struct LookupArgs {
 const GET_HELP: &str = "\
 KINDS
   projects, services (svc), tasks, nodes (no), servers, volumes (vol),
-  events (ev), audit, all
+  routes, events (ev), audit, all
 
 EXAMPLES
   ctl get services             of all projects

@@ -1,5 +1,7 @@
 //! The calls of the gRPC services `Services` and `History`.
 
+use std::collections::BTreeMap;
+
 use proto::v1;
 use proto::v1::history_client::HistoryClient;
 use proto::v1::services_client::ServicesClient;
@@ -35,6 +37,19 @@ impl Client {
     pub async fn container(&self, service: v1::ServiceKey) -> Result<v1::GetContainerResponse, CallError> {
         let (request, this) = (v1::GetContainerRequest { service: Some(service) }, self.clone());
         self.read("reading the container's settings", request, async move |_, r| this.services().get_container(r).await)
+            .await
+    }
+
+    /// An empty `project` or `host` means all.
+    pub async fn gateway(&self, project: &str, host: &str) -> Result<v1::GetGatewayResponse, CallError> {
+        let (request, this) =
+            (v1::GetGatewayRequest { project: project.to_owned(), host: host.to_owned() }, self.clone());
+        self.read("reading the routes", request, async move |_, r| this.services().get_gateway(r).await).await
+    }
+
+    pub async fn configure_gateway(&self, settings: BTreeMap<String, String>) -> Result<v1::ChangeResponse, CallError> {
+        let (request, this) = (v1::ConfigureGatewayRequest { request: self.next_id(), settings }, self.clone());
+        self.change("changing the settings", request, async move |_, r| this.services().configure_gateway(r).await)
             .await
     }
 

@@ -84,7 +84,8 @@ pub async fn send(
     let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(&spec, &answer) };
     let ended = wait::until(&mut session.terminal, client, goal, waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
-        show_result(session, snapshot, client.socket().is_some())?;
+        let routed = Box::pin(super::routes::urls(session, client, &spec)).await;
+        show_result(session, snapshot, &[views::urls(snapshot, client.socket().is_some()), routed].concat())?;
         say_unnamed_volumes(session, &spec, snapshot, &changed);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
         if asked.after == After::Return {
@@ -178,18 +179,17 @@ fn say_changes(session: &mut Session, spec: &ProjectSpec, answer: &v1::ApplyProj
     Ok(())
 }
 
-fn show_result(session: &mut Session, snapshot: &v1::Snapshot, is_local: bool) -> Result<(), Failure> {
+fn show_result(session: &mut Session, snapshot: &v1::Snapshot, urls: &[(String, String)]) -> Result<(), Failure> {
     let table = views::tasks(snapshot, false);
     if !table.is_empty() {
         let width = session.terminal.width;
         session.terminal.print(&format!("\n{}", table.render(width)))?;
     }
-    let urls = views::urls(snapshot, is_local);
     if !urls.is_empty() {
         session.terminal.line("")?;
     }
     let width = urls.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    for (name, url) in &urls {
+    for (name, url) in urls {
         session.terminal.line(&format!("  {name:width$}  {}", paint(BOLD, url)))?;
     }
     Ok(())

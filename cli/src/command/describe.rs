@@ -34,7 +34,7 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
         Kind::Nodes => node(name, &snapshot)?,
         Kind::Servers => server(name, &snapshot)?,
         Kind::Volumes => volume(name, &scope, &snapshot)?,
-        Kind::Events | Kind::Audit | Kind::All => {
+        Kind::Events | Kind::Audit | Kind::Routes | Kind::All => {
             return Err(Failure::usage("only a project, service, task, node, server or volume can be described"));
         }
     };

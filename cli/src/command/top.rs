@@ -74,7 +74,8 @@ async fn measure(client: &Client, args: &TopArgs, scope: &Scope) -> Result<(List
         (None, None) => String::new(),
     };
     let (span_ms, whole) = (args.since.unwrap_or(HISTORY).as_millis() as u64, args.since.is_some());
-    let mut usage = client.usage(v1::GetUsageRequest { project, nodes_only, span_ms, rate: true }).await?;
+    let mut usage =
+        client.usage(v1::GetUsageRequest { project, nodes_only, span_ms, rate: true, ..Default::default() }).await?;
     usage.series.retain(|series| match &series.service {
         None => nodes_only,
         Some(key) => {

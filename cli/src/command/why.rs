@@ -4,6 +4,7 @@
 
 use proto::v1;
 
+use super::routes;
 use crate::args::{WhyArgs, WhyKind};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
@@ -21,7 +22,17 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     let scope = manifest_loader::scope(session, &args.scope);
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
-    let (thing, others) = meant(kind, name, &scope, &snapshot)?;
+    let (thing, others) = match meant(kind, name, &scope, &snapshot) {
+        found
+            if kind == Some(WhyKind::Route)
+                || name.contains("://")
+                || (kind.is_none() && found.is_err() && routes::is_host(name)) =>
+        {
+            let why = Box::pin(routes::why(&client, scope.asked.as_deref(), name)).await?;
+            return print(session, args, name, why).map(|()| Exit::Done);
+        }
+        found => found?,
+    };
     let (mut request, mut title) = (question(&thing), thing.to_string());
     if let Some(WhyKind::Reach(caller)) = kind {
         // The first word may as well be a mistyped kind.
@@ -31,13 +42,10 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         request.reaches = request.service.replace(caller.key);
     }
     let why = client.why(request).await?;
-    if let Some(format) = args.output.format {
-        let v1::WhyResponse { now, cause, next, detail } = why;
-        let why = serde_json::json!({"kind": "Why", "name": title, "now": now, "cause": cause, "next": next, "detail": detail});
-        session.terminal.print(&format.render(&why))?;
+    print(session, args, &title, why)?;
+    if args.output.format.is_some() {
         return Ok(Exit::Done);
     }
-    show(session, &title, &why)?;
     let ctl = session.ctl();
     for other in others {
         session.terminal.say(&format!("\nnote: there is a {other} too: {ctl} why {other}"));
@@ -47,6 +55,14 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
+fn print(session: &mut Session, args: &WhyArgs, title: &str, why: v1::WhyResponse) -> Result<(), Failure> {
+    let Some(format) = args.output.format else { return show(session, title, &why) };
+    let v1::WhyResponse { now, cause, next, detail } = why;
+    let why =
+        serde_json::json!({"kind": "Why", "name": title, "now": now, "cause": cause, "next": next, "detail": detail});
+    Ok(session.terminal.print(&format.render(&why))?)
+}
+
 fn meant(
     kind: Option<WhyKind<'_>>,
     name: &str,
@@ -54,7 +70,7 @@ fn meant(
     snapshot: &v1::Snapshot,
 ) -> Result<(Thing, Vec<Thing>), Failure> {
     let thing = match kind {
-        None => return Thing::any(name, scope, snapshot),
+        None | Some(WhyKind::Route) => return Thing::any(name, scope, snapshot),
         Some(WhyKind::Service | WhyKind::Reach(_)) => Thing::Service(name::find(name, scope, snapshot)?),
         Some(WhyKind::Project) => Thing::project(name, snapshot)?,
         Some(WhyKind::Node) => Thing::node(name, snapshot)?,

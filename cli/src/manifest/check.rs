@@ -250,6 +250,11 @@ impl Bench {
         let mut keys: Vec<&str> =
             self.key_places.near(place).iter().filter_map(|path| self.around(path.as_str())).collect();
         if keys.len() > 1 {
+            // A proxy's label has a row of its own, beside that of its list.
+            let all = keys.clone();
+            let has_own_row =
+                |list: &str| all.iter().any(|key| key.strip_prefix(list).is_some_and(|rest| rest.starts_with('.')));
+            keys.retain(|key| !((key.ends_with(".labels") || key.ends_with(".environment")) && has_own_row(key)));
             only_meant(&mut keys, text);
         }
         let mut found: Vec<usize> = keys.into_iter().filter_map(|key| self.nearest(place, key)).collect();

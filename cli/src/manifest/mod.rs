@@ -153,11 +153,15 @@ impl Loaded {
         digests: &BTreeMap<(BlobKind, String), BlobDigest>,
     ) -> Result<ProjectSpec, MissingDigest> {
         let mut spec = self.spec.clone();
+        let digest = |kind, name: &String| {
+            digests.get(&(kind, name.clone())).cloned().ok_or(MissingDigest { kind, name: name.clone() })
+        };
+        for secret in spec.services.values_mut().flat_map(|s| &mut s.routes).flat_map(|route| &mut route.certificate) {
+            secret.digest = digest(BlobKind::Secret, &secret.name)?.0;
+        }
         for service in spec.services.values_mut().filter(|s| !s.container.files.is_empty()) {
             for file in &mut Arc::make_mut(&mut service.container).files {
-                let digest = digests.get(&(file.kind, file.name.clone()));
-                let missing = || MissingDigest { kind: file.kind, name: file.name.clone() };
-                file.digest = digest.ok_or_else(missing)?.clone();
+                file.digest = digest(file.kind, &file.name)?;
             }
         }
         Ok(spec)

@@ -4,6 +4,7 @@
 
 pub(crate) mod failover;
 pub mod labels;
+pub(crate) mod routes;
 pub(crate) mod service_addresses;
 
 use proto::endpoint::OPEN_NETWORK;
@@ -32,6 +33,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);
     ports(state, spec, &mut problems);
+    routes::admit(state, spec, &mut problems);
     problems.extend(service_addresses::choose(state, spec).err());
     problems
 }
@@ -68,9 +70,9 @@ fn admit_service(
             problems.push(problem(&at("volumes"), &message, "add it under the top level `volumes:`"));
         }
     }
-    for file in &service.container.files {
-        if state.blob(&file.digest).is_none() {
-            let message = format!("the content of `{}` has not been uploaded", file.name);
+    for (_, name, digest) in service.blobs() {
+        if state.blob(&digest).is_none() {
+            let message = format!("the content of `{name}` has not been uploaded");
             problems.push(problem(&at("files"), &message, "apply the file again; the content is sent with it"));
         }
     }

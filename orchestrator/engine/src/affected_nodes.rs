@@ -45,6 +45,7 @@ pub fn news(before: &State, after: &State) -> ChangeImpact {
         return ChangeImpact { sets: AffectedNodes::All, names: true };
     }
     let (mut nodes, mut all, mut names) = (BTreeSet::new(), false, !before.servers().eq(after.servers()));
+    names |= before.gateway() != after.gateway();
     for [old, new] in State::services_moved(before, after) {
         names = true;
         // Every node forwards every published port.

@@ -9,11 +9,13 @@ use proto::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::model::gateway::GatewayChange;
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
 use super::state::versions::{
-    FAILOVER, FIRST_RELEASE, FIRST_VERSION, IMAGES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
+    FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS, SLOT_VOLUMES,
+    WIREGUARD,
 };
 
 /// A command with the time it was accepted at.
@@ -161,6 +163,8 @@ pub enum Command {
     ConfirmLost { node: NodeId },
     /// Changes the settings that are given.
     ConfigureCluster { lost_after_ms: Option<u64>, auto_rebalance: Option<bool> },
+    /// Changes the gateway's settings or certificates.
+    ChangeGateway { change: GatewayChange },
     /// Renews the leases of a node's fenced tasks.
     RenewLeases { node: NodeId },
     /// Only records the event that a server has become the leader.
@@ -218,6 +222,7 @@ impl Command {
             Command::ChangeLifecycle { .. } | Command::Run { .. } => LIFECYCLE,
             Command::PutToken { token: Token { grant: Grant::Program { .. }, .. } } => PROGRAM_TOKENS,
             Command::SettleImage { .. } => IMAGES,
+            Command::ChangeGateway { .. } => GATEWAY,
             Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {
                 SLOT_VOLUMES

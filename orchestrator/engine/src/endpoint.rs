@@ -11,9 +11,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::model::{Service, Task};
-use super::networks;
 use super::overlay::overlay_nodes;
 use super::state::State;
+use super::{gateway, networks};
 
 /// Failures in a row after which clients of a service address are refused, instead of waiting for the next start.
 const CRASH_LOOP_FAILURES: u32 = 3;
@@ -39,6 +39,7 @@ impl EndpointProjection {
             revision: state.revision(),
             services: state.services().map(|service| (service.key.clone(), entry(state, service, &internal))).collect(),
             nodes: overlay_nodes(state),
+            gateway: Arc::new(gateway::table(state)),
             ranges: state.ranges().and_then(|r| r.nets()),
         };
         EndpointProjection { table, state: state.clone(), internal }
@@ -64,6 +65,13 @@ impl EndpointProjection {
         changed |= replace(&mut table.ranges, state.ranges().and_then(|r| r.nets()));
         if State::nodes_moved(&before, state).next().is_some() || !before.servers().eq(state.servers()) {
             changed |= replace(&mut table.nodes, overlay_nodes(state));
+        }
+        // Any service may be the one that a forward-auth URL names.
+        let respecified =
+            State::services_moved(&before, state).any(|[old, new]| old.map(|s| &s.spec) != new.map(|s| &s.spec));
+        let names_services = || table.gateway.routes.iter().any(|served| served.route.forward_auths().next().is_some());
+        if gateway::may_differ(&before, state) || (respecified && names_services()) {
+            changed |= replace(&mut table.gateway, Arc::new(gateway::table(state)));
         }
         for key in concerned {
             let now = state.service(&key).map(|service| Arc::new(entry(state, service, &self.internal)));
@@ -179,7 +187,7 @@ fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
 }
 
 /// The aliases on all its networks, its `container_name` and its `hostname`.
-fn aliases(service: &Service) -> BTreeSet<String> {
+pub(crate) fn aliases(service: &Service) -> BTreeSet<String> {
     let container = &service.spec.container;
     let own = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());
     service.spec.aliases.values().flatten().cloned().chain(own).collect()

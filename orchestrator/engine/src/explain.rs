@@ -23,6 +23,7 @@ pub mod node;
 pub mod project;
 pub mod reach;
 pub mod rollout;
+pub mod route;
 mod stopped;
 mod unplaced;
 mod why;

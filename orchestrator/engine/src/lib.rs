@@ -8,10 +8,12 @@
 pub mod admission;
 pub mod affected_nodes;
 pub mod assignment;
+pub mod certificates;
 pub mod command;
 pub mod endpoint;
 pub mod explain;
 pub mod failover;
+pub mod gateway;
 pub mod images;
 pub mod lease;
 pub mod model;

@@ -145,6 +145,8 @@ calls! {
     "wherry.v1.Services" {
         ChangeLifecycle      No  No  Yes Own No  No  Leader       ChangeLifecycleRequest  |r| One(&r.project);
         Run                  No  No  Yes Own No  No  Leader       RunRequest              |r| service(r.service.as_ref());
+        GetGateway           No  No  Yes Own Own No  Leader       GetGatewayRequest       |r| Filter(&mut r.project);
+        ConfigureGateway     No  No  Yes No  No  No  Leader       ConfigureGatewayRequest |_| Nothing;
         GetContainer         No  No  Yes Own Own No  Leader       GetContainerRequest     |r| service(r.service.as_ref());
     }
     "wherry.v1.History" {

@@ -99,6 +99,12 @@ fn fields(service: &Service) -> BTreeMap<String, Value> {
     {
         files.into_iter().for_each(|file| insert_file(file, &mut all));
     }
+    spec.remove("routes");
+    let unset = written(&proto::route::Route::default());
+    for route in &service.spec.routes {
+        let set = written(route).into_iter().filter(|(key, value)| key != "name" && unset.get(key) != Some(value));
+        flatten(&format!("routes.{}", route.name), Value::Object(set.collect()), &mut all);
+    }
     flatten("", Value::Object(spec), &mut all);
     // Registry digest and local id both identify the image content; report them as one field.
     if let Some(digest) = all.remove("container.image_digest") {
@@ -265,7 +271,8 @@ fn is_secret(path: &str, before: Option<&str>, after: Option<&str>) -> bool {
     let is_content = path.ends_with(".content") && (path.starts_with("secrets.") || path.starts_with("configs."));
     let name = path.strip_prefix("container.environment.").map(str::to_ascii_uppercase);
     let by_name = name.is_some_and(|name| SECRET_WORDS.iter().any(|word| name.contains(word)));
-    is_content || by_name || [before, after].into_iter().flatten().any(has_credentials)
+    let of_route = path.starts_with("routes.") && (path.ends_with(".middlewares") || path.ends_with(".certificate"));
+    is_content || of_route || by_name || [before, after].into_iter().flatten().any(has_credentials)
 }
 
 /// Detects URLs such as `postgres://user:password@host`.

@@ -61,8 +61,11 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
             let node = name.strip_prefix("node/").and_then(|id| state.node(id.parse().ok()?));
             let node = node.ok_or_else(|| Status::not_found("there is no such page; /metrics/targets lists them"))?;
             let failed = |problem: String| Status::aborted(format!("node {} {problem}", node.info.hostname));
-            match api.ask_node(node, Action::Usage(v1::GetUsageRequest::default())).await.map_err(failed)? {
-                Output::Usage(usage) if usage.problems.is_empty() => exposition::node(&state, node, &usage.series),
+            let request = v1::GetUsageRequest { gateway_metrics: true, ..Default::default() };
+            match api.ask_node(node, Action::Usage(request)).await.map_err(failed)? {
+                Output::Usage(usage) if usage.problems.is_empty() => {
+                    exposition::node(&state, node, &usage.series) + &usage.gateway_metrics
+                }
                 Output::Usage(usage) => return Err(failed(usage.problems.join("; "))),
                 _ => return Err(failed("sent no usage".to_owned())),
             }

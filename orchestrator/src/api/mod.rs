@@ -9,6 +9,7 @@ mod changes;
 mod difference;
 mod events;
 mod failover;
+mod gateway;
 mod history;
 mod identities;
 mod images;

@@ -3,7 +3,7 @@
 //! Reads only this server's State and never proposes.
 
 use proto::id::{BlobDigest, ProjectName, ServiceKey, ServiceName};
-use proto::spec::{FileMount, ProjectSpec};
+use proto::spec::{BlobKind, ProjectSpec};
 use proto::v1;
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -41,15 +41,10 @@ impl Api {
 
 /// Empty stand-ins for the blobs that a real apply would upload first.
 fn uploads(state: &State, spec: &ProjectSpec) -> Vec<Command> {
-    let files = spec.services.values().flat_map(|s| s.container.files.iter());
-    let absent: BTreeMap<&BlobDigest, &FileMount> =
-        files.filter(|f| state.blob(&f.digest).is_none()).map(|f| (&f.digest, f)).collect();
-    let upload = |f: &FileMount| Command::PutBlob {
-        digest: f.digest.clone(),
-        kind: f.kind,
-        content: Content::Plain { bytes: Vec::new() },
-    };
-    absent.into_values().map(upload).collect()
+    let blobs = spec.services.values().flat_map(|service| service.blobs()).map(|(kind, _, digest)| (digest, kind));
+    let absent: BTreeMap<BlobDigest, BlobKind> = blobs.filter(|(digest, _)| state.blob(digest).is_none()).collect();
+    let upload = |(digest, kind)| Command::PutBlob { digest, kind, content: Content::Plain { bytes: Vec::new() } };
+    absent.into_iter().map(upload).collect()
 }
 
 fn response(state: &State, preview: &Preview, project: &ProjectName) -> v1::PlanProjectResponse {

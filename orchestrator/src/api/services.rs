@@ -1,4 +1,4 @@
-//! The gRPC service `Services`: stop, start, restart, run once, and what a container is made of.
+//! The gRPC service `Services`: stop, start, restart, run once, routes, and what a container is made of.
 
 use proto::convert::{parsed, required};
 use proto::id::ServiceKey;
@@ -11,8 +11,9 @@ use tonic::{Request, Response, Status};
 
 use super::changes::{applied, changed, invalid};
 use super::{Answer, Api};
-use crate::access::{Caller, admit_change};
+use crate::access::{Caller, admit, admit_change};
 use crate::engine::Command;
+use crate::engine::model::gateway::GatewayChange;
 use crate::engine::model::{LifecycleAction, RunOptions};
 
 /// How long a one-off container stays after its exit.
@@ -52,6 +53,18 @@ impl Services for Api {
         });
         let service = required("service", request.service).map_err(invalid)?;
         let command = Command::Run { service, name: parsed("name", &request.name).map_err(invalid)?, options };
+        changed(&self.change(&call, request.request, command).await?).map(Response::new)
+    }
+
+    async fn get_gateway(&self, request: Request<v1::GetGatewayRequest>) -> Answer<v1::GetGatewayResponse> {
+        Ok(Response::new(self.gateway(&admit(request)?)))
+    }
+
+    async fn configure_gateway(&self, request: Request<v1::ConfigureGatewayRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        // Before the log, too: a key that was given as `acme-roots` by mistake must not get there.
+        self.present().gateway().settings.clone().with(&request.settings).map_err(Status::invalid_argument)?;
+        let command = Command::ChangeGateway { change: GatewayChange::Configure(request.settings) };
         changed(&self.change(&call, request.request, command).await?).map(Response::new)
     }
 

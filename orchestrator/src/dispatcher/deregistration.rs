@@ -46,10 +46,18 @@ impl DrainingTasks {
                 continue;
             }
             let needed = *out_since.get_or_insert(table.revision);
-            let behind =
-                table.nodes.iter().filter(|node| node.up && loaded.get(&node.id).is_none_or(|has| *has < needed));
-            self.told.insert(*id, behind.take(NAMED_MAX).map(|node| node.name.clone()).collect());
+            self.told.insert(*id, behind(table, loaded, needed).take(NAMED_MAX).collect());
         }
         (self.told != before).then(|| self.told.clone())
     }
+}
+
+/// The names of the nodes that are up and have not confirmed the table `needed`.
+pub(super) fn behind(
+    table: &EndpointTable,
+    loaded: &BTreeMap<NodeId, Revision>,
+    needed: Revision,
+) -> impl Iterator<Item = String> {
+    let nodes = table.nodes.iter().filter(move |node| node.up && loaded.get(&node.id).is_none_or(|has| *has < needed));
+    nodes.map(|node| node.name.clone())
 }

@@ -11,7 +11,7 @@ mod task_leases;
 
 use proto::id::{BlobDigest, NodeId, SessionId};
 use proto::revision::Revision;
-use proto::spec::{BlobKind, FileMount};
+use proto::spec::BlobKind;
 use proto::v1;
 use proto::v1::agents_server::Agents;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use zeroize::Zeroizing;
 use crate::access::CallContext;
 use crate::engine::affected_nodes::news;
 use crate::engine::images::unused;
-use crate::engine::model::Task;
+use crate::engine::model::AuditNote;
 use crate::engine::{Command, EndpointProjection, Outcome, State};
 use crate::leader::LeaseEvent;
 use crate::pki::certificates::AuthorityWatch;
@@ -109,6 +109,15 @@ impl Dispatcher {
             }),
         }
     }
+
+    /// The table that nodes are sent now.
+    pub fn table(&self) -> Arc<EndpointTable> {
+        self.inner.tables.borrow().clone()
+    }
+
+    pub fn all_have_loaded(&self, revision: Revision) -> bool {
+        deregistration::behind(&self.table(), &self.inner.loaded(), revision).next().is_none()
+    }
 }
 
 /// The addresses on which servers listen for agents. Servers with only unix sockets are omitted.
@@ -169,10 +178,7 @@ impl Inner {
     }
 
     /// Audits that a node fetches a secret. The secret is sent only after this record is committed.
-    async fn note_secret(&self, call: &CallContext, task: &Task, file: &FileMount) -> Result<(), Status> {
-        let service = &task.service;
-        let detail = format!("to node {} for {}.{}", task.node, service.service, task.slot.0);
-        let note = call.note(service.project.as_str(), format!("secret/{}", file.name), detail);
+    async fn note_secret(&self, call: &CallContext, note: AuditNote) -> Result<(), Status> {
         let noted = self.raft.propose_by(call.asker(), None, Command::NoteAccess { note }).await;
         let why = |e: &dyn std::fmt::Display| {
             Status::unavailable(format!(
@@ -235,13 +241,14 @@ impl Agents for Dispatcher {
         let digest = proto::convert::blob_digest("digest", request.digest)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let state = self.inner.state.borrow().clone();
-        let Some((task, file)) = mounted(&state, node, &digest) else {
+        let note = mounted(&call, &state, node, &digest).or_else(|| served(&call, &self.table(), node, &digest));
+        let Some(note) = note else {
             let why = Status::permission_denied(format!("no task of node {node} mounts content {digest}"));
             return Err(call.refused("", format!("content/{digest}"), why));
         };
         let blob = state.blob(&digest).ok_or_else(|| Status::not_found(format!("no content {digest}")))?;
         if blob.kind == BlobKind::Secret {
-            self.inner.note_secret(&call, &task, &file).await?;
+            self.inner.note_secret(&call, note).await?;
         }
         let content = self.inner.unsealed(&digest)?;
         Ok(Response::new(v1::FetchBlobResponse { kind: blob.kind.into(), content: content.to_vec() }))
@@ -293,12 +300,20 @@ impl Agents for Dispatcher {
     }
 }
 
-/// The first task on the node that mounts the blob, and its mount.
-fn mounted(state: &State, node: NodeId, digest: &BlobDigest) -> Option<(Arc<Task>, FileMount)> {
+/// The audit note for the first task on the node that mounts the blob.
+fn mounted(call: &CallContext, state: &State, node: NodeId, digest: &BlobDigest) -> Option<AuditNote> {
     state.tasks_on(node).find_map(|task| {
         let file = task.container.files.iter().find(|f| f.digest == *digest)?;
-        Some((task.clone(), file.clone()))
+        let detail = format!("to node {node} for {}.{}", task.service.service, task.slot.0);
+        Some(call.note(task.service.project.as_str(), format!("secret/{}", file.name), detail))
     })
+}
+
+/// The same for a certificate that gateways serve. The keys of authority and account are not among them.
+fn served(call: &CallContext, table: &EndpointTable, node: NodeId, digest: &BlobDigest) -> Option<AuditNote> {
+    table.nodes.iter().find(|member| member.id == node)?;
+    let source = table.gateway.certificates.iter().find(|source| source.blobs.contains(&digest.0))?;
+    Some(call.note("", format!("certificate/{}", source.name), format!("to node {node} for its gateway")))
 }
 
 /// A stream that ends with an error once the session is fenced off.

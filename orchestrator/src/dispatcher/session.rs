@@ -349,6 +349,7 @@ impl Session {
         if self.door.state.borrow().version() < NETWORK_CONDITIONS {
             conditions.disk_problem.clear();
             conditions.certificate_problem.clear();
+            conditions.gateway_problem.clear();
             conditions.network_problem.clear();
             conditions.network_repair.clear();
         }

@@ -148,7 +148,7 @@ pub fn server_config(own: &PeerIdentity) -> Result<ServerConfig, AuthorityError>
     Ok(config)
 }
 
-fn own_params(cluster: ClusterId, now: Wall) -> CertificateParams {
+pub(crate) fn own_params(cluster: ClusterId, now: Wall) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = named(&format!("wherry {cluster}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -160,7 +160,7 @@ fn own_params(cluster: ClusterId, now: Wall) -> CertificateParams {
     params
 }
 
-fn named(name: &str) -> DistinguishedName {
+pub(crate) fn named(name: &str) -> DistinguishedName {
     let mut distinguished = DistinguishedName::new();
     distinguished.push(DnType::CommonName, name);
     distinguished
@@ -172,6 +172,6 @@ fn label(certificate: &[u8]) -> BlobDigest {
 }
 
 /// Converts wall time to an X.509 timestamp, in whole seconds.
-fn at(wall: Wall) -> time::OffsetDateTime {
+pub(crate) fn at(wall: Wall) -> time::OffsetDateTime {
     rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(wall.0 / 1_000)
 }

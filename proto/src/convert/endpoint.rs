@@ -27,7 +27,7 @@ mirror!(OverlayNode {
     encrypt: same,
     behind_nat: same
 });
-mirror!(EndpointChanges { changed: message, removed: list, same_nodes: same });
+mirror!(EndpointChanges { changed: message, removed: list, same_nodes: same, gateway_changed: same });
 mirror!(Ranges { containers: text, services: text });
 mirror!(ServiceNetwork {
     address: text_if,
@@ -72,6 +72,7 @@ impl From<&EndpointTable> for v1::EndpointTable {
             revision: t.revision.0,
             services,
             nodes: list_to(&t.nodes),
+            gateway: to_wire!(part & *t.gateway),
             ranges: to_wire!(message_if t.ranges),
         }
     }
@@ -96,6 +97,7 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             services,
             ranges,
             nodes: list_from("nodes", w.nodes)?,
+            gateway: Arc::new(or_default("gateway", w.gateway)?),
         })
     }
 }

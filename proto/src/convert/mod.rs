@@ -51,6 +51,7 @@ mod assignment;
 mod container;
 mod endpoint;
 mod node;
+mod route;
 mod spec;
 mod states;
 mod status;

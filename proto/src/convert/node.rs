@@ -29,6 +29,7 @@ mirror!(NodeConditions {
     certificate_problem: same,
     network_problem: same,
     network_repair: same,
+    gateway_problem: same,
 });
 mirror!(WireguardInfo { public_key: text, port: port });
 mirror!(ForwardStatus { service: message, port: message, bound: port_or_zero, problem: same });

@@ -47,6 +47,7 @@ mirror!(ServiceSpec {
     failover: part,
     links: via(links_to, links_from),
     connectivity: message_if,
+    routes: list,
 });
 mirror!(Failover { on_lost: word_if, lost_after_ms: same });
 mirror!(Connectivity { endpoint_mode: word_or_default, networks: map });

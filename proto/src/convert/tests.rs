@@ -308,6 +308,10 @@ fn service() -> ServiceSpec {
             .into(),
         }),
         drain_fixed: true,
+        routes: vec![crate::route::Route {
+            middlewares: vec![crate::route::Middleware::COMPRESS],
+            ..Default::default()
+        }],
         failover: crate::spec::Failover { on_lost: Some(crate::spec::OnLost::Fence), lost_after_ms: Some(7_000) },
         links: BTreeMap::from([("mysql".to_owned(), "db".parse().expect("name"))]),
     }
@@ -393,6 +397,7 @@ fn table() -> EndpointTable {
         ],
     };
     EndpointTable {
+        gateway: Arc::default(),
         epoch: Epoch(5),
         revision: Revision(6),
         services: [(key(), endpoints)].into_iter().collect(),
@@ -464,6 +469,7 @@ fn conditions() -> NodeConditions {
         network_repair: "routes".to_owned(),
         disk_problem: "full".to_owned(),
         certificate_problem: "expires".to_owned(),
+        gateway_problem: "port 80 is taken".to_owned(),
     }
 }
 

@@ -30,6 +30,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.links", 10),
     ("services.*.ports.among", 10),
     ("services.*.restart.unless_complete", 10),
+    ("services.*.routes", 10),
     ("volumes.*.driver", 10),
     ("volumes.*.driver_opts", 10),
 ];

@@ -574,6 +574,7 @@ impl World {
             network_repair: String::new(),
             disk_problem: String::new(),
             certificate_problem: String::new(),
+            gateway_problem: String::new(),
         }
     }
 

@@ -8,7 +8,7 @@ use super::source::tokens;
 use super::tree::{File, files, root};
 
 /// Packages in the normal tree at most, ours included, the tests' left out.
-const PACKAGES_MAX: usize = 295;
+const PACKAGES_MAX: usize = 307;
 
 fn opening(file: &File) -> Option<String> {
     (!file.text.starts_with("//!")).then(|| {
@@ -36,8 +36,9 @@ fn unfinished(file: &File) -> Vec<String> {
 /// Is it where cargo begins to read?
 fn is_crate_root(path: &str) -> bool {
     let Some((_, inside)) = path.split_once('/') else { return false };
-    // The engines are packages inside their rooms.
-    let words: Vec<&str> = inside.trim_start_matches("engine/").split('/').collect();
+    // Packages inside other packages.
+    let nested = ["engine/", "gateway/", "route/"].iter().find_map(|package| inside.strip_prefix(package));
+    let words: Vec<&str> = nested.unwrap_or(inside).split('/').collect();
     matches!(
         words.as_slice(),
         ["build.rs"]

@@ -17,7 +17,7 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 const ANY_PORT_ATTEMPTS: usize = 16;
 
 /// Binds the first free port of `ports`, on `host_ip` or else on all addresses of both families.
-pub(super) fn bind(protocol: Protocol, host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Result<Vec<Socket>> {
+pub(crate) fn bind(protocol: Protocol, host_ip: Option<IpAddr>, ports: RangeInclusive<u16>) -> io::Result<Vec<Socket>> {
     first_free(host_ip, ports, if protocol == Protocol::Tcp { tcp } else { udp })
 }
 

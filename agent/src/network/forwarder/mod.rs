@@ -36,6 +36,8 @@ use super::sockets::{Registration, Sockets};
 use crate::dns::zone::Zone;
 use balance::Balance;
 pub use dial::{Dialer, ReturnPath};
+pub(crate) use listen::bind;
+pub(crate) use tcp::{GIVE_UP_AFTER, READY_WITHIN};
 
 /// Where the connections of a port go.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -23,7 +23,7 @@ pub(super) const CONNECTIONS_MAX: usize = 4_096;
 /// How long one endpoint may take to accept.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 /// How long a client waits for a first ready endpoint.
-pub(super) const READY_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const READY_WITHIN: Duration = Duration::from_secs(5);
 /// How long a client waits after every ready endpoint refused: a crashed one may just be restarting.
 pub(super) const REFUSED_FOR: Duration = Duration::from_secs(1);
 /// Pause before endpoints that refused are tried again.
@@ -32,7 +32,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// just before they can answer, so the requests are held back this much longer.
 const SETTLE: Duration = Duration::from_millis(200);
 /// Overall limit on connection attempts for one client, and how long a client waits during an update.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(15);

@@ -194,7 +194,7 @@ fn id(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u32> {
 pub fn contents(cx: &mut Context<'_>, services: &[Service], origins: &Origins) -> Vec<Blob> {
     let used: BTreeSet<(BlobKind, String)> = services
         .iter()
-        .flat_map(|service| service.spec.container.files.iter().map(|f| (f.kind, f.name.clone())))
+        .flat_map(|service| service.spec.blobs().map(|(kind, name, _)| (kind, name.to_owned())))
         .collect();
     let mut blobs = Vec::new();
     for (kind, name) in used {

@@ -229,6 +229,10 @@ impl<'a> Context<'a> {
         if self.problems.len() >= PROBLEMS_KEPT { None } else { nearest(word, known) }
     }
 
+    pub fn problem_count(&self) -> usize {
+        self.problems.len() + self.problems_left_out
+    }
+
     pub fn has_problems(&self) -> bool {
         !self.problems.is_empty()
     }

@@ -8,6 +8,7 @@ use super::keys;
 #[derive(Default)]
 pub struct Extension<'a> {
     pub health: Option<Field<'a>>,
+    pub http: Option<Field<'a>>,
     /// Time between leaving discovery and the stop signal.
     pub drain: Option<Field<'a>>,
     /// Rollout settings in addition to `update_config`.
@@ -22,8 +23,13 @@ pub fn extension<'a>(cx: &mut Context<'_>, service: &mut Fields<'a>) -> Extensio
         on_lost: keys.take("on_lost").and_then(|f| on_lost(cx, &f)),
         lost_after_ms: keys.take("lost_after").and_then(|f| cx.duration_ms(&f)),
     };
-    let extension =
-        Extension { health: keys.take("health"), drain: keys.take("drain"), update: keys.take("update"), failover };
+    let extension = Extension {
+        health: keys.take("health"),
+        http: keys.take("http"),
+        drain: keys.take("drain"),
+        update: keys.take("update"),
+        failover,
+    };
     keys.finish(cx, keys::X_WHERRY);
     extension
 }

@@ -25,7 +25,9 @@ mod networks;
 mod placement;
 pub mod ports;
 mod pre_start;
+mod proxy_labels;
 mod restart;
+mod routes;
 mod service;
 mod update;
 mod values;
@@ -109,6 +111,7 @@ fn lower_sections(
             Vec::new()
         }
     };
+    proxy_labels::add_routes(cx, &mut services, sections.services.as_ref());
     volumes_from::apply(cx, &mut services);
     pre_start::add(cx, &mut services);
     across::check(cx, &mut services);

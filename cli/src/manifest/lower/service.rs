@@ -14,7 +14,7 @@ use super::context::{Context, Field, Fields};
 use super::model::Service;
 use super::{
     Declared, blobs, build, depends, deploy, environment, extension, health, hooks, images, is_docker_name, isolation,
-    kernel, keys, naming, network_mode, networks, ports, pre_start, restart, update, volumes, volumes_from,
+    kernel, keys, naming, network_mode, networks, ports, pre_start, restart, routes, update, volumes, volumes_from,
 };
 
 /// Converts one service. `None` if its name is invalid or it is not a map; errors go to `cx`.
@@ -58,7 +58,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
     let mut isolation = container.isolation;
     isolation.device_requests.append(&mut deploy.devices);
     let container = ContainerSpec { limits: deploy.limits, kernel, isolation, mac_address, ..container };
-    let spec = ServiceSpec {
+    let mut spec = ServiceSpec {
         container: Arc::new(container),
         replicas: deploy.replicas,
         mode: deploy.mode,
@@ -75,11 +75,13 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         drain_ms: drain_ms.unwrap_or(DRAIN_DEFAULT_MS),
         drain_fixed: drain_ms == Some(DRAIN_DEFAULT_MS),
         failover: own.failover,
+        routes: Vec::new(),
         links: naming::links(cx, &mut keys, declared),
         connectivity: Some(Connectivity { endpoint_mode: deploy.endpoint_mode, networks: joined.settings }),
         networks: joined.names.keys().cloned().collect(),
         aliases: joined.names.into_iter().filter(|(_, aliases)| !aliases.is_empty()).collect(),
     };
+    spec.routes = own.http.map(|field| routes::routes(cx, &field, &spec, declared)).unwrap_or_default();
     update::say_forced(cx, deploy.updates.start_first_at, &spec);
     let dependencies = depends_on.into_iter().map(|(name, (_, at))| (name, at)).collect();
     let restart_at = restart.map(|(_, at)| at);

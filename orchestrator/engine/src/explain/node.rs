@@ -74,6 +74,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let mut detail = running(state, &tasks);
     detail.extend(conditions(node));
     detail.extend(Some(node.conditions.certificate_problem.clone()).filter(|p| !p.is_empty()));
+    detail.extend(node.conditions.gateway_problem.lines().map(|problem| format!("gateway: {problem}")));
     detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));
     let next = match port_problem_of(node) {

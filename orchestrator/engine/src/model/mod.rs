@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod blob;
 pub mod event;
+pub mod gateway;
 pub mod identity;
 mod lifecycle;
 pub mod network;

@@ -36,8 +36,7 @@ fn referenced(state: &State) -> BTreeSet<BlobDigest> {
     }
     let of_tasks = state.tasks().flat_map(|t| t.container.files.iter());
     let of_releases = state.projects().flat_map(|p| p.releases.iter()).flat_map(|r| r.spec.services.values());
-    let of_releases = of_releases.flat_map(|s| s.container.files.iter());
-    let gone_back_to = state.services().filter_map(|s| s.rollout.as_ref()?.from.as_ref());
-    let gone_back_to = gone_back_to.flat_map(|from| from.spec.container.files.iter());
-    of_tasks.chain(of_releases).chain(gone_back_to).map(|f| f.digest.clone()).collect()
+    let gone_back_to = state.services().filter_map(|s| Some(&*s.rollout.as_ref()?.from.as_ref()?.spec));
+    let of_specs = of_releases.chain(gone_back_to).flat_map(|spec| spec.blobs().map(|(_, _, digest)| digest));
+    of_tasks.map(|file| &file.digest).chain(state.gateway().blobs()).cloned().chain(of_specs).collect()
 }

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::model::gateway::GatewayState;
 use super::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
     Usage, Volume, VolumeKey,
@@ -70,6 +71,7 @@ pub struct State {
     /// Nodes that were removed and did not join again, oldest first.
     removed_nodes: Vector<NodeId>,
     sealing: Arc<Sealing>,
+    gateway: Arc<GatewayState>,
     settings: ClusterSettings,
     // Indexes, derived from the tables above.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
@@ -111,6 +113,7 @@ impl State {
             removed_servers: Vector::new(),
             removed_nodes: Vector::new(),
             sealing: Arc::default(),
+            gateway: Arc::default(),
             settings: ClusterSettings::default(),
             by_service: OrdMap::new(),
             by_node: OrdMap::new(),
@@ -130,6 +133,9 @@ impl State {
     /// The address ranges, once bootstrapped.
     pub fn ranges(&self) -> Option<Ranges> {
         self.ranges
+    }
+    pub fn gateway(&self) -> &Arc<GatewayState> {
+        &self.gateway
     }
     pub fn settings(&self) -> ClusterSettings {
         self.settings

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
+use crate::model::gateway::GatewayState;
 use crate::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
     Usage, Volume, VolumeKey, is_default,
@@ -59,6 +60,8 @@ pub(super) struct StoredState {
     removed_nodes: Vector<NodeId>,
     #[serde(default, skip_serializing_if = "is_default")]
     settings: ClusterSettings,
+    #[serde(default, skip_serializing_if = "is_default")]
+    gateway: Arc<GatewayState>,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -95,6 +98,7 @@ impl From<State> for StoredState {
             servers: s.servers,
             removed_servers: s.removed_servers,
             sealing: s.sealing,
+            gateway: s.gateway,
             settings: s.settings,
             removed_nodes: s.removed_nodes,
         }
@@ -142,6 +146,7 @@ impl From<StoredState> for State {
             servers: s.servers,
             removed_servers: s.removed_servers,
             sealing: s.sealing,
+            gateway: s.gateway,
             settings: s.settings,
             removed_nodes: s.removed_nodes,
             by_service,

@@ -30,6 +30,8 @@ pub(crate) const RESERVATIONS: u32 = 10;
 pub(crate) const LIFECYCLE: u32 = 10;
 /// Programs have tokens.
 pub(crate) const PROGRAM_TOKENS: u32 = 10;
+/// The gateway has settings and certificates.
+pub(crate) const GATEWAY: u32 = 10;
 /// Releases pin their images.
 pub const IMAGES: u32 = 10;
 /// The version that gives a node a suffix if its name is taken.

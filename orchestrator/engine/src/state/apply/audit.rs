@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use crate::command::{Command, Enrolling, Steer, VolumeAction};
+use crate::model::gateway::GatewayChange;
 use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant};
 use crate::outcome::{Outcome, Rejection};
 
@@ -140,6 +141,13 @@ fn what(command: &Command) -> Option<What> {
         }
         Command::Rebalance { moves } => about("Rebalance", "", "cluster".to_owned(), format!("{} tasks", moves.len())),
         Command::ConfirmLost { node } => about("ConfirmLost", "", format!("node/{node}"), String::new()),
+        Command::ChangeGateway { change: GatewayChange::Configure(changes) } => {
+            let given = changes
+                .iter()
+                .take(16)
+                .map(|(name, value)| format!("{name:.20}={:.80}", value.lines().next().unwrap_or_default()));
+            about("ConfigureGateway", "", "gateway".to_owned(), Vec::from_iter(given).join(", "))
+        }
         Command::ConfigureCluster { lost_after_ms, auto_rebalance } => {
             let given = [
                 lost_after_ms.map(|ms| format!("lost-after {}", crate::words::span(ms))),
@@ -169,6 +177,7 @@ fn what(command: &Command) -> Option<What> {
         }
         Command::RenewLeases { .. }
         | Command::NoteLeader { .. }
+        | Command::ChangeGateway { .. }
         | Command::UseNewKey { .. }
         | Command::Reseal { .. }
         | Command::FinishKeyRotation { .. }

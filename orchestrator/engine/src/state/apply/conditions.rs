@@ -32,6 +32,9 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
             problem => state.record(subject.clone(), "certificate-problem", problem.to_owned()),
         }
     }
+    for problem in conditions.gateway_problem.lines().filter(|line| !known.conditions.gateway_problem.contains(line)) {
+        state.record(subject.clone(), "gateway-problem", problem.to_owned());
+    }
     if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
         state.record(subject.clone(), "network-repaired", conditions.network_repair.clone());
     }

@@ -5,6 +5,7 @@
 mod audit;
 mod conditions;
 mod failover;
+mod gateway;
 mod identity;
 #[cfg(test)]
 mod identity_tests;
@@ -135,6 +136,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::ConfigureCluster { lost_after_ms, auto_rebalance } => {
             failover::configure(state, *lost_after_ms, *auto_rebalance)
         }
+        Command::ChangeGateway { change } => gateway::change(state, change),
         Command::RenewLeases { node } => failover::renew_leases(state, *node),
         Command::NoteLeader { id } => failover::note_leader(state, *id),
         Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),

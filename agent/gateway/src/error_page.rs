@@ -1,0 +1,49 @@
+//! The answers that the gateway gives itself. They name nothing of the cluster, since anybody can read them.
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+
+use crate::body::Content;
+use crate::request::header_value;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ErrorPage(pub StatusCode, pub &'static str);
+
+impl ErrorPage {
+    pub const NO_ROUTE: Self = Self(StatusCode::NOT_FOUND, "No route matches this host and path.");
+    pub const NOT_READY: Self = Self(StatusCode::SERVICE_UNAVAILABLE, "The service has no ready task.");
+    pub const REFUSED: Self = Self(StatusCode::SERVICE_UNAVAILABLE, "The route's configuration is not valid.");
+    pub const UNREACHABLE: Self =
+        Self(StatusCode::BAD_GATEWAY, "The service accepts no connection on the route's port.");
+    pub const BAD_ANSWER: Self = Self(StatusCode::BAD_GATEWAY, "The service gave no valid answer.");
+    pub const NO_ANSWER: Self = Self(StatusCode::GATEWAY_TIMEOUT, "The service did not answer in time.");
+    pub const SLOW_BODY: Self = Self(StatusCode::REQUEST_TIMEOUT, "The request's body did not arrive in time.");
+    pub const LARGE_BODY: Self = Self(StatusCode::PAYLOAD_TOO_LARGE, "The request's body is too large.");
+    pub const BAD_BODY: Self = Self(StatusCode::BAD_REQUEST, "The request's body is malformed.");
+    pub const BAD_PATH: Self = Self(StatusCode::BAD_REQUEST, "The path is malformed or ambiguous.");
+
+    pub fn with(self, (name, value): (HeaderName, HeaderValue)) -> Response<Content> {
+        let mut response = Response::from(self);
+        response.headers_mut().insert(name, value);
+        response
+    }
+}
+
+impl From<ErrorPage> for Response<Content> {
+    fn from(ErrorPage(status, why): ErrorPage) -> Self {
+        text(status, format!("{status}\n{why}\n"))
+    }
+}
+
+pub fn text(status: StatusCode, text: String) -> Response<Content> {
+    let mut response = Response::new(Content::Own(Bytes::from(text)));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+}
+
+/// The client repeats its method and body there.
+pub fn redirect(location: String, permanent: bool) -> Response<Content> {
+    let status = if permanent { StatusCode::PERMANENT_REDIRECT } else { StatusCode::TEMPORARY_REDIRECT };
+    ErrorPage(status, "This page is elsewhere.").with((header::LOCATION, header_value(location)))
+}

@@ -1,0 +1,208 @@
+//! One request from its head to its response, and its record in the metrics and the access log.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use bytes::Bytes;
+use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
+use http::request::Parts;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
+use hyper::body::{Body, Incoming};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use proto_route::RouteScheme;
+use proto_route::rule::RuleInput;
+
+use crate::access_log::AccessEntry;
+use crate::body::{Content, RequestBody, ResponseBody, Upload};
+use crate::config::Entrypoint;
+use crate::connection::ClientConnection;
+use crate::error_page::{self, ErrorPage};
+use crate::forward::{self, Forwarding};
+use crate::metrics::{self, Sample};
+use crate::middleware::RoutedRequest;
+use crate::request::{self, Origin};
+use crate::table::{RouteTable, ServedRoute};
+
+/// What nginx and Traefik record for a client that left before the response.
+const CLIENT_CLOSED: u16 = 499;
+
+/// Is counted and logged when it is dropped, however the request ends.
+#[derive(Debug)]
+pub struct Record {
+    pub client: Arc<ClientConnection>,
+    pub route: Option<Arc<ServedRoute>>,
+    pub upload: Option<Arc<Upload>>,
+    pub sample: Sample,
+    started: Instant,
+    entry: Option<Box<AccessEntry>>,
+}
+
+impl Record {
+    fn begin(client: Arc<ClientConnection>, head: &Parts, table: &RouteTable) -> Record {
+        client.in_flight.fetch_add(1, Relaxed);
+        client.progress.fetch_add(1, Relaxed);
+        let sample = Sample {
+            code: CLIENT_CLOSED,
+            method: metrics::method(&head.method),
+            protocol: "http",
+            ..Sample::default()
+        };
+        let entry =
+            table.config.settings.access_log.map(|format| Box::new(AccessEntry::new(format, head, client.peer.ip())));
+        Record { client, route: None, upload: None, sample, started: Instant::now(), entry }
+    }
+
+    pub fn received(&self) -> u64 {
+        self.upload.as_ref().map_or(0, |upload| upload.bytes.load(Relaxed))
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        (self.sample.received, self.sample.duration) = (self.received(), self.started.elapsed());
+        self.client.in_flight.fetch_sub(1, Relaxed);
+        self.client.progress.fetch_add(1, Relaxed);
+        self.client.shared.requests[self.client.entrypoint as usize].record(&self.sample);
+        if let Some(route) = &self.route {
+            route.upstream.requests.record(&self.sample);
+        }
+        if let Some(entry) = &self.entry {
+            self.client.shared.access_log.write(&entry.line(&self.sample, self.route.as_ref().map(|r| &r.config)));
+        }
+    }
+}
+
+pub async fn answer(client: Arc<ClientConnection>, request: Request<Incoming>) -> Response<ResponseBody> {
+    let ((mut head, body), table) = (request.into_parts(), client.shared.table.get());
+    let mut record = Record::begin(client, &head, &table);
+    let (is_http1, is_head) = (head.version < Version::HTTP_2, head.method == Method::HEAD);
+    let mut response = respond(&table, &mut head, body, &mut record).await.unwrap_or_else(Response::from);
+    let status = response.status();
+    record.sample.code = status.as_u16();
+    // What follows a malformed request cannot be trusted to be a request.
+    let is_malformed =
+        matches!(record.sample.code, 400 | 408 | 413 | 431 | 501) && matches!(response.body(), Content::Own(_));
+    if is_http1 && !status.is_informational() && (is_malformed || record.client.shared.draining.load(Relaxed)) {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    *response.version_mut() = Version::HTTP_11;
+    response.map(|content| ResponseBody::new(if is_head { Content::Own(Bytes::new()) } else { content }, record))
+}
+
+async fn respond(
+    table: &RouteTable,
+    head: &mut Parts,
+    body: Incoming,
+    record: &mut Record,
+) -> Result<Response<Content>, ErrorPage> {
+    let (host, client) = (&request::normalize(head)?, &record.client);
+    let peer = Origin { client: client.peer.ip(), is_https: client.entrypoint == Entrypoint::Https };
+    let origin = request::set_forwarded(&mut head.headers, peer, &client.peer_header, |address| table.trusts(address));
+    if let Some(entry) = &mut record.entry {
+        (entry.client, entry.host) = (origin.client, host.clone());
+    }
+    if let Some(token) = head.uri.path().strip_prefix("/.well-known/acme-challenge/")
+        && let Some(challenge) = table.config.challenges.iter().find(|c| c.token == token && c.host == *host)
+    {
+        return Ok(error_page::text(StatusCode::OK, challenge.key_authorization.clone()));
+    }
+    let route = choose_route(table, head, host, origin)?;
+    let settings = &table.config.settings;
+    let mut request = RoutedRequest { head, host, origin, settings, body_max: u64::MAX, accepts_gzip: false };
+    if !origin.is_https && matches!(route.config.route.scheme, RouteScheme::Https | RouteScheme::Passthrough) {
+        return Ok(request.redirect_to_https(true));
+    }
+    record.route = Some(Arc::clone(route));
+    client.idle_timeout_s.fetch_max(route.idle_timeout.as_secs(), Relaxed);
+    if route.config.route.refused.is_some() {
+        return Err(ErrorPage::REFUSED);
+    }
+    let mut passed = 0;
+    let mut response = loop {
+        let Some(step) = route.steps.get(passed) else {
+            break to_service(route, &mut request, body, record).await.unwrap_or_else(Response::from);
+        };
+        match step.before(&mut request).await {
+            Some(response) => break response,
+            None => passed += 1,
+        }
+    };
+    route.steps[..passed].iter().rev().for_each(|step| step.after(&request, &mut response));
+    Ok(response)
+}
+
+/// Refuses a path whose route depends on how it is read, such as `//admin` beside a route for `/admin`.
+pub fn choose_route<'t>(
+    table: &'t RouteTable,
+    head: &Parts,
+    host: &str,
+    origin: Origin,
+) -> Result<&'t Arc<ServedRoute>, ErrorPage> {
+    let schemes = &[RouteScheme::Http, RouteScheme::Https, RouteScheme::Passthrough][usize::from(origin.is_https)..];
+    let find = |path: &str| {
+        let input = RuleInput { host, path, method: &head.method, headers: &head.headers, client: origin.client };
+        schemes.iter().find_map(|scheme| table.find(&input, *scheme))
+    };
+    let (path, lenient) = (head.uri.path(), request::lenient_path(head.uri.path())?);
+    let route = find(path).ok_or(ErrorPage::NO_ROUTE)?;
+    if lenient != path && !find(&lenient).is_some_and(|other| Arc::ptr_eq(route, other)) {
+        return Err(ErrorPage::BAD_PATH);
+    }
+    if origin.is_https && route.config.route.scheme == RouteScheme::Passthrough {
+        return Err(ErrorPage(StatusCode::MISDIRECTED_REQUEST, "This host needs a connection of its own."));
+    }
+    Ok(route)
+}
+
+async fn to_service(
+    route: &ServedRoute,
+    request: &mut RoutedRequest<'_>,
+    body: Incoming,
+    record: &mut Record,
+) -> Result<Response<Content>, ErrorPage> {
+    let (head, config) = (&mut *request.head, &route.config.route);
+    if config.port == 0 {
+        return Err(if config.port_from_image { ErrorPage::NOT_READY } else { ErrorPage::NO_ROUTE });
+    } else if body.size_hint().lower() > request.body_max {
+        return Err(ErrorPage::LARGE_BODY);
+    }
+    let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| head.headers.contains_key(UPGRADE));
+    let is_grpc = head.version == Version::HTTP_2 && head.headers.get(CONTENT_TYPE).is_some_and(is_grpc);
+    record.sample.protocol = if upgrade.is_some() {
+        "websocket"
+    } else if is_grpc {
+        "grpc"
+    } else {
+        "http"
+    };
+    let body = RequestBody::new(body, request.body_max, &record.client);
+    record.upload = body.upload();
+    let forwarding = Forwarding {
+        upstream: &route.upstream,
+        http2: (config.h2c || is_grpc) && upgrade.is_none(),
+        idle_timeout: route.idle_timeout,
+        sticky: config.sticky_cookie.as_deref().map(|cookie| (cookie, request.origin.is_https)),
+    };
+    let mut response = forward::send(&forwarding, head, body).await?;
+    if let (Some(entry), Content::Task(_, lease)) = (&mut record.entry, response.body()) {
+        entry.task = Some(lease.backend.address);
+    }
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        tokio::spawn(tunnel(upgrade.ok_or(ErrorPage::BAD_ANSWER)?, hyper::upgrade::on(&mut response)));
+    }
+    Ok(response)
+}
+
+/// gRPC-Web is ordinary HTTP.
+fn is_grpc(content_type: &HeaderValue) -> bool {
+    content_type.as_bytes().strip_prefix(b"application/grpc").is_some_and(|rest| !rest.starts_with(b"-"))
+}
+
+async fn tunnel(client: OnUpgrade, task: OnUpgrade) {
+    if let Ok((client, task)) = tokio::try_join!(client, task) {
+        // Either side may end it in any way.
+        let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(task)).await;
+    }
+}

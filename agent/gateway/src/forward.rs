@@ -1,0 +1,190 @@
+//! Sends a request to a task, and to another where that is safe: if it was not sent, or is idempotent without a body.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use http::header::{CONTENT_LENGTH, COOKIE, EXPECT, HOST, SET_COOKIE, TRANSFER_ENCODING};
+use http::request::Parts;
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
+use hyper::body::{Body, Incoming};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::body::{Content, RequestBody, Stall, Upload};
+use crate::error_page::ErrorPage;
+use crate::request::{has_unknown_coding, header_value, remove_hop_by_hop, target};
+use crate::upstream::{Backend, Lease, Sender, Upstream};
+
+/// A request that crashes its task must not be given to all of them.
+const SENDS_MAX: usize = 3;
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+/// How long a request that cannot be repeated waits for a task on a lost node, which may still run.
+const LOST_WITHIN: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub struct Forwarding<'a> {
+    pub upstream: &'a Upstream,
+    pub http2: bool,
+    pub idle_timeout: Duration,
+    /// The cookie's name, and whether it is for HTTPS only.
+    pub sticky: Option<(&'a str, bool)>,
+}
+
+enum Failure {
+    NotSent(RequestBody),
+    /// It may have arrived.
+    Unanswered,
+    Final(ErrorPage),
+}
+
+pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> Result<Response<Content>, ErrorPage> {
+    let (upload, sticky) = (body.upload(), how.sticky.and_then(|(name, _)| cookie(head, name)));
+    let can_repeat = upload.is_none() && head.method.is_idempotent();
+    let (mut search, mut sends) = (Search::default(), 0);
+    loop {
+        let backend = search.next(how.upstream, sticky).await?;
+        // Where one idle connection was dead, others may be.
+        let mut sender = if sends == 0 { backend.idle_connection(how.http2, can_repeat) } else { None };
+        let is_new = sender.is_none();
+        if is_new {
+            sender = Box::pin(backend.new_connection(how.http2)).await;
+        }
+        let Some(mut sender) = sender else { continue };
+        sends += 1;
+        let answer = {
+            let sending = pin!(send_once(&mut sender, head, body));
+            watch(how, &backend, upload.as_deref(), can_repeat, sending).await
+        };
+        if let (Err(_), Some(page)) = (&answer, upload.as_ref().and_then(|upload| upload.failure.get())) {
+            return Err(*page);
+        } else if is_new && matches!(answer, Err(Failure::Unanswered)) {
+            backend.eject();
+        }
+        body = match answer {
+            Ok(response) => return finish(how, response, sticky, Lease { backend, sender: Some(sender) }),
+            Err(Failure::Final(page)) => return Err(page),
+            Err(Failure::NotSent(body)) if sends < SENDS_MAX => body,
+            Err(Failure::Unanswered) if sends < SENDS_MAX && can_repeat => RequestBody::default(),
+            Err(_) => return Err(ErrorPage::BAD_ANSWER),
+        };
+        search = Search::default();
+    }
+}
+
+/// A plain connection to some task.
+pub async fn connect(upstream: &Upstream) -> Result<TcpStream, ErrorPage> {
+    let mut search = Search::default();
+    loop {
+        if let Ok(stream) = search.next(upstream, None).await?.connect().await {
+            return Ok(stream);
+        }
+    }
+}
+
+/// Offers each ready task in turn, and then goes on for as long as the service is worth waiting for.
+#[derive(Default)]
+struct Search {
+    tries: usize,
+    failing_since: Option<Instant>,
+}
+
+impl Search {
+    async fn next(&mut self, upstream: &Upstream, sticky: Option<&[u8]>) -> Result<Arc<Backend>, ErrorPage> {
+        loop {
+            if self.tries > 0 {
+                let ((ready, wait), waited) =
+                    (upstream.patience(), self.failing_since.get_or_insert_with(Instant::now).elapsed());
+                if waited >= if self.tries < ready { GIVE_UP_AFTER } else { wait } {
+                    return Err(if upstream.is_down() { ErrorPage::NOT_READY } else { ErrorPage::UNREACHABLE });
+                } else if self.tries >= ready {
+                    sleep(RETRY_AFTER).await;
+                }
+            }
+            self.tries += 1;
+            if let Some(backend) = upstream.choose(sticky) {
+                return Ok(backend);
+            }
+        }
+    }
+}
+
+async fn send_once(sender: &mut Sender, head: &Parts, body: RequestBody) -> Result<Response<Incoming>, Failure> {
+    let mut request = Request::new(body);
+    (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) =
+        (head.method.clone(), head.uri.clone(), head.headers.clone());
+    // The length is stated anew from the body itself, so the task cannot see another end than the gateway did.
+    let (length, headers) = (request.body().size_hint().exact(), request.headers_mut());
+    headers.remove(EXPECT);
+    if let (Some(_), Some(length)) = (headers.remove(CONTENT_LENGTH), length) {
+        headers.insert(CONTENT_LENGTH, length.into());
+    }
+    let answer = match sender {
+        Sender::Http1(sender) => {
+            if length.is_none() {
+                headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+            }
+            sender.try_send_request(request).await
+        }
+        Sender::Http2(sender) => {
+            let host = headers.remove(HOST).unwrap_or(HeaderValue::from_static("localhost"));
+            let uri = Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target(head)).build();
+            *request.uri_mut() = uri.map_err(|_| Failure::Final(ErrorPage::BAD_PATH))?;
+            sender.try_send_request(request).await
+        }
+    };
+    answer.map_err(|mut error| match error.take_message() {
+        Some(request) => Failure::NotSent(request.into_body()),
+        None if error.into_error().is_parse() => Failure::Final(ErrorPage::BAD_ANSWER),
+        None => Failure::Unanswered,
+    })
+}
+
+/// Waits for the response's head, while the request makes progress and the task's node is there.
+async fn watch<T>(
+    how: &Forwarding<'_>,
+    backend: &Backend,
+    upload: Option<&Upload>,
+    can_repeat: bool,
+    mut sending: impl Future<Output = Result<T, Failure>> + Unpin,
+) -> Result<T, Failure> {
+    let mut stall = Stall::default();
+    loop {
+        if let Ok(answer) = timeout(Stall::TICK, &mut sending).await {
+            return answer;
+        }
+        let quiet = stall.tick(upload.map_or(0, |upload| upload.bytes.load(Relaxed)));
+        if (can_repeat || quiet >= LOST_WITHIN) && how.upstream.is_lost(backend) {
+            return Err(Failure::Unanswered);
+        } else if quiet >= how.idle_timeout {
+            let is_clients_fault = upload.is_some_and(|upload| upload.waits_for_client.load(Relaxed));
+            return Err(Failure::Final(if is_clients_fault { ErrorPage::SLOW_BODY } else { ErrorPage::NO_ANSWER }));
+        }
+    }
+}
+
+fn finish(
+    how: &Forwarding<'_>,
+    mut response: Response<Incoming>,
+    sticky: Option<&[u8]>,
+    lease: Lease,
+) -> Result<Response<Content>, ErrorPage> {
+    if has_unknown_coding(response.headers()) {
+        return Err(ErrorPage::BAD_ANSWER);
+    } else if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        remove_hop_by_hop(response.headers_mut());
+    }
+    if let Some((name, is_https)) = how.sticky.filter(|_| sticky != Some(lease.backend.id.as_bytes())) {
+        let secure = if is_https { "; Secure" } else { "" };
+        let cookie = format!("{name}={}; Path=/; HttpOnly; SameSite=Lax{secure}", lease.backend.id);
+        response.headers_mut().append(SET_COOKIE, header_value(cookie));
+    }
+    Ok(response.map(|body| Content::Task(body, lease)))
+}
+
+fn cookie<'a>(head: &'a Parts, name: &str) -> Option<&'a [u8]> {
+    let mut cookies = head.headers.get(COOKIE)?.as_bytes().split(|byte| *byte == b';');
+    cookies.find_map(|cookie| cookie.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"="))
+}

@@ -1,0 +1,213 @@
+//! Carries out a route's middlewares: before the request is forwarded, and in reverse order on its response.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::header::{CONNECTION, CONTENT_LENGTH, HOST, RETRY_AFTER, UPGRADE};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
+use ipnet::IpNet;
+use proto_route::{GatewaySettings, Middleware, address_ranges, header, regex, rule};
+use regex_lite::Regex;
+
+use crate::basic_auth::PasswordCheck;
+use crate::body::{Content, RequestBody};
+use crate::compress;
+use crate::config::RouteConfig;
+use crate::error_page::{ErrorPage, redirect};
+use crate::forward::{self, Forwarding};
+use crate::rate_limit::RateLimiter;
+use crate::request::{Origin, header_value, is_alias, lenient_path, remove_where, target};
+use crate::upstream::Upstream;
+
+const AUTH_WITHIN: Duration = Duration::from_secs(30);
+
+type Headers = Vec<(HeaderName, HeaderValue)>;
+/// `None` lets the request go on.
+pub type EarlyResponse = Option<Response<Content>>;
+
+/// A [`Middleware`], parsed and with its state.
+#[derive(Debug)]
+pub enum Step {
+    Allow(Vec<IpNet>),
+    RateLimit(RateLimiter),
+    BasicAuth(Box<PasswordCheck>),
+    ForwardAuth(AuthService),
+    BodyLimit(u64),
+    Redirect { pattern: Regex, replacement: String, permanent: bool },
+    RedirectToHttps { permanent: bool },
+    StripPrefix(Vec<String>),
+    RewritePath(Regex, String),
+    Headers { request: Headers, response: Headers },
+    Compress(u64),
+}
+
+#[derive(Debug)]
+pub struct RoutedRequest<'a> {
+    pub head: &'a mut Parts,
+    pub host: &'a str,
+    pub origin: Origin,
+    pub settings: &'a GatewaySettings,
+    pub body_max: u64,
+    pub accepts_gzip: bool,
+}
+
+#[derive(Debug)]
+pub struct AuthService {
+    upstream: Option<Arc<Upstream>>,
+    url: Uri,
+    copy_headers: Vec<HeaderName>,
+}
+
+impl Step {
+    pub fn new(
+        middleware: &Middleware,
+        route: &RouteConfig,
+        upstream: &mut impl FnMut(&str, u16) -> Arc<Upstream>,
+    ) -> Result<Step, String> {
+        let headers = |map: BTreeMap<String, String>| {
+            map.iter().map(|(name, value)| header(name, value)).collect::<Result<_, _>>()
+        };
+        Ok(match middleware.clone() {
+            Middleware::Allow(ranges) => Step::Allow(address_ranges(&ranges)?),
+            Middleware::RateLimit(limit) => Step::RateLimit(RateLimiter::new(&limit, Instant::now())),
+            Middleware::BasicAuth(auth) => Step::BasicAuth(Box::new(PasswordCheck::new(auth)?)),
+            Middleware::ForwardAuth(auth) => {
+                let url = auth.uri()?;
+                let upstream =
+                    route.auth_services.get(&auth.url).map(|name| upstream(name, url.port_u16().unwrap_or(80)));
+                let names = auth.copy_headers.iter().map(|name| header(name, "").map(|(name, _)| name));
+                Step::ForwardAuth(AuthService { upstream, url, copy_headers: names.collect::<Result<_, _>>()? })
+            }
+            Middleware::BodyLimit(bytes) => Step::BodyLimit(bytes),
+            Middleware::Redirect(to) => {
+                Step::Redirect { pattern: regex(&to.pattern)?, replacement: to.replacement, permanent: to.permanent }
+            }
+            Middleware::RedirectToHttps(permanent) => Step::RedirectToHttps { permanent },
+            Middleware::StripPrefix(prefixes) => {
+                Step::StripPrefix(prefixes.iter().map(|p| rule::path(p)).collect::<Result<_, _>>()?)
+            }
+            Middleware::RewritePath(rewrite) => Step::RewritePath(regex(&rewrite.pattern)?, rewrite.replacement),
+            Middleware::Headers(changes) => {
+                Step::Headers { request: headers(changes.request)?, response: headers(changes.response)? }
+            }
+            Middleware::Compress(bytes) => Step::Compress(bytes),
+        })
+    }
+
+    pub fn denies(&self, client: IpAddr) -> bool {
+        matches!(self, Step::Allow(ranges) if !ranges.iter().any(|range| range.contains(&client)))
+    }
+
+    pub async fn before(&self, request: &mut RoutedRequest<'_>) -> EarlyResponse {
+        let Origin { client, is_https } = request.origin;
+        match self {
+            Step::Allow(_) => {
+                return self
+                    .denies(client)
+                    .then(|| ErrorPage(StatusCode::FORBIDDEN, "Your address is not allowed.").into());
+            }
+            Step::RateLimit(limiter) => return limiter.wait(client, Instant::now()).map(too_many_requests),
+            Step::BasicAuth(check) => return Box::pin(check.run(&mut request.head.headers, client)).await,
+            Step::ForwardAuth(service) => {
+                return Box::pin(service.ask(request.head)).await.unwrap_or_else(|page| Some(page.into()));
+            }
+            Step::Redirect { pattern, replacement, permanent } => {
+                let url = request.url();
+                let location = pattern.replace_all(&url, replacement);
+                return (location != url).then(|| redirect(location.into_owned(), *permanent));
+            }
+            Step::RedirectToHttps { permanent } => return (!is_https).then(|| request.redirect_to_https(*permanent)),
+            Step::StripPrefix(prefixes) => return request.strip_prefix(prefixes),
+            Step::RewritePath(pattern, replacement) => {
+                let uri = request.head.uri.clone();
+                return request.set_path(&pattern.replace_all(uri.path(), replacement));
+            }
+            Step::BodyLimit(bytes) => request.body_max = request.body_max.min(*bytes),
+            Step::Headers { request: changes, .. } => change(&mut request.head.headers, changes),
+            Step::Compress(_) => request.accepts_gzip = compress::is_accepted(&request.head.headers),
+        }
+        None
+    }
+
+    pub fn after(&self, request: &RoutedRequest<'_>, response: &mut Response<Content>) {
+        match self {
+            Step::Headers { response: changes, .. } => change(response.headers_mut(), changes),
+            Step::Compress(min_bytes) => compress::apply(response, request.accepts_gzip, *min_bytes),
+            _ => {}
+        }
+    }
+}
+
+pub fn too_many_requests(wait: Duration) -> Response<Content> {
+    ErrorPage(StatusCode::TOO_MANY_REQUESTS, "Try again later.").with((RETRY_AFTER, (wait.as_secs() + 1).into()))
+}
+
+fn change(headers: &mut HeaderMap, changes: &Headers) {
+    remove_where(headers, |found| changes.iter().any(|(name, _)| is_alias(found, name.as_str())));
+    headers.extend(changes.iter().filter(|(_, value)| !value.is_empty()).cloned());
+}
+
+impl RoutedRequest<'_> {
+    fn url(&self) -> String {
+        let authority = self.head.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or(self.host);
+        let scheme = if self.origin.is_https { "https" } else { "http" };
+        format!("{scheme}://{}{}", authority.to_ascii_lowercase(), target(self.head))
+    }
+
+    pub fn redirect_to_https(&self, permanent: bool) -> Response<Content> {
+        redirect(format!("https://{}{}{}", self.host, self.settings.port_suffix(true), target(self.head)), permanent)
+    }
+
+    /// Whole segments only: `/apiadmin` must not become `/admin`.
+    fn strip_prefix(&mut self, prefixes: &[String]) -> EarlyResponse {
+        let uri = self.head.uri.clone();
+        let (prefix, rest) = prefixes.iter().map(|prefix| prefix.trim_end_matches('/')).find_map(|prefix| {
+            Some((prefix, uri.path().strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))?))
+        })?;
+        self.head.headers.insert("x-forwarded-prefix", header_value(prefix.to_owned()));
+        self.set_path(rest)
+    }
+
+    fn set_path(&mut self, path: &str) -> EarlyResponse {
+        let query = self.head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        match format!("/{}{query}", path.strip_prefix('/').unwrap_or(path)).parse::<Uri>() {
+            Ok(uri) if lenient_path(uri.path()).is_ok() => self.head.uri = uri,
+            _ => return Some(ErrorPage::BAD_PATH.into()),
+        }
+        None
+    }
+}
+
+impl AuthService {
+    async fn ask(&self, head: &mut Parts) -> Result<EarlyResponse, ErrorPage> {
+        let (Some(upstream), Some(authority), Some(path)) =
+            (&self.upstream, self.url.authority(), self.url.path_and_query())
+        else {
+            return Err(ErrorPage::REFUSED);
+        };
+        let mut question = head.clone();
+        (question.method, question.uri) = (Method::GET, path.clone().into());
+        remove_where(&mut question.headers, |name| [CONNECTION, CONTENT_LENGTH, UPGRADE].iter().any(|n| n == name));
+        for (name, value) in [
+            ("host", authority.as_str()),
+            ("x-forwarded-method", head.method.as_str()),
+            ("x-forwarded-uri", target(head)),
+        ] {
+            question.headers.insert(name, header_value(value.to_owned()));
+        }
+        let how = Forwarding { upstream, http2: false, idle_timeout: AUTH_WITHIN, sticky: None };
+        let answer = forward::send(&how, &question, RequestBody::default()).await?;
+        if !answer.status().is_success() {
+            return if answer.status().is_informational() { Err(ErrorPage::BAD_ANSWER) } else { Ok(Some(answer)) };
+        }
+        // The client must not supply them, even if the answer has none.
+        remove_where(&mut head.headers, |found| self.copy_headers.iter().any(|name| is_alias(found, name.as_str())));
+        for (name, value) in answer.headers().iter().filter(|(name, _)| self.copy_headers.contains(name)) {
+            head.headers.append(name, value.clone());
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,152 @@
+//! Routes in the form in which they are looked up. Built anew for each change, from the parts that are unchanged.
+//!
+//! A host that a project names, or covers by a wildcard, gets only that project's routes and certificates.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use proto_route::rule::{Rule, RuleInput, host_name};
+use proto_route::{FALLBACK_CERTIFICATE, RouteScheme, address_ranges, wildcard_of};
+use rustls::sign::CertifiedKey;
+
+use crate::config::{GatewayConfig, RouteConfig};
+use crate::limits::IDLE_TIMEOUT;
+use crate::middleware::Step;
+use crate::tls;
+use crate::upstream::Upstream;
+
+#[derive(Debug, Default)]
+pub struct RouteTable {
+    pub config: GatewayConfig,
+    /// How many tables there have been.
+    pub generation: u64,
+    pub problems: Vec<String>,
+    /// By service and port.
+    pub upstreams: BTreeMap<(String, u16), Arc<Upstream>>,
+    pub has_passthrough: bool,
+    /// By service and name.
+    routes: BTreeMap<(String, String), Arc<ServedRoute>>,
+    /// By host or wildcard, the highest priority first.
+    by_host: HashMap<String, Vec<Arc<ServedRoute>>>,
+    other_hosts: Vec<Arc<ServedRoute>>,
+    certificates: HashMap<String, Arc<CertifiedKey>>,
+    trusted: Vec<IpNet>,
+}
+
+#[derive(Debug)]
+pub struct ServedRoute {
+    pub config: RouteConfig,
+    pub steps: Vec<Step>,
+    pub upstream: Arc<Upstream>,
+    pub idle_timeout: Duration,
+    rule: Rule,
+    claims: Vec<String>,
+}
+
+impl RouteTable {
+    pub fn new(config: &GatewayConfig, before: &RouteTable) -> RouteTable {
+        let mut table = RouteTable {
+            config: config.clone(),
+            generation: before.generation + 1,
+            has_passthrough: config.routes.iter().any(|r| r.route.scheme == RouteScheme::Passthrough),
+            trusted: address_ranges(&config.settings.trusted_proxies).unwrap_or_default(),
+            ..RouteTable::default()
+        };
+        let mut unreadable = Vec::new();
+        for route in &config.routes {
+            if let Err(why) = table.add_route(route, before) {
+                table.problems.push(format!("cannot serve {}: {why}; upgrade the node", route.service));
+                unreadable.push(&route.service);
+            }
+        }
+        // The route that is missing may be the one with the login.
+        table.routes.retain(|(service, _), _| !unreadable.contains(&service));
+        table.index();
+        table.load_certificates(before);
+        table
+    }
+
+    fn add_route(&mut self, config: &RouteConfig, before: &RouteTable) -> Result<(), String> {
+        let mut upstream = |service: &str, port| {
+            let entry = self.upstreams.entry((service.to_owned(), port));
+            let known = before.upstreams.get(entry.key()).cloned();
+            Arc::clone(entry.or_insert_with(|| known.unwrap_or_else(|| Arc::new(Upstream::new(service, port)))))
+        };
+        let (route, rule) = (&config.route, config.route.check()?);
+        let steps = route.middlewares.iter().map(|middleware| Step::new(middleware, config, &mut upstream));
+        let served = ServedRoute {
+            config: config.clone(),
+            steps: steps.collect::<Result<_, _>>()?,
+            upstream: upstream(&config.service, route.port),
+            idle_timeout: route.idle_timeout_ms.map_or(IDLE_TIMEOUT, Duration::from_millis),
+            claims: rule.claims(),
+            rule,
+        };
+        // An unchanged route keeps its rate limits and checked passwords.
+        let key = (config.service.clone(), route.name.clone());
+        let known = before.routes.get(&key).filter(|known| known.config == *config).cloned();
+        self.routes.insert(key, known.unwrap_or_else(|| Arc::new(served)));
+        Ok(())
+    }
+
+    fn index(&mut self) {
+        let mut ranked = Vec::from_iter(self.routes.values());
+        ranked.sort_by_key(|r| Reverse((r.config.route.priority, r.config.route.refused.is_some(), r.steps.len())));
+        let mut by_project: HashMap<&str, Vec<&Arc<ServedRoute>>> = HashMap::new();
+        ranked.iter().for_each(|route| by_project.entry(&route.config.project).or_default().push(route));
+        for route in ranked {
+            let (named, other): (Vec<_>, Vec<_>) = route.claims.iter().partition(|claim| host_name(claim).is_ok());
+            self.other_hosts.extend(other.first().map(|_| Arc::clone(route)));
+            for host in named {
+                let of_project = by_project[route.config.project.as_str()].iter().copied();
+                let possible = of_project.filter(|r| host.starts_with('*') || r.rule.may_match_host(host));
+                self.by_host.entry(host.clone()).or_insert_with(|| possible.cloned().collect());
+            }
+        }
+    }
+
+    /// A certificate that cannot be used leaves its predecessor in place.
+    fn load_certificates(&mut self, before: &RouteTable) {
+        for (name, pem) in &self.config.certificates {
+            let mut loaded = before.certificates.get(name).cloned();
+            if !before.problems.is_empty() || before.config.certificates.get(name) != Some(pem) {
+                match tls::certified_key(pem) {
+                    Ok(key) => loaded = Some(Arc::new(key)),
+                    Err(why) => self.problems.push(format!("certificate `{name}` cannot be used: {why}")),
+                }
+            }
+            self.certificates.extend(loaded.map(|key| (name.clone(), key)));
+        }
+    }
+
+    fn candidates(&self, host: &str) -> &[Arc<ServedRoute>] {
+        self.by_host.get(host).or_else(|| self.by_host.get(&wildcard_of(host)?)).unwrap_or(&self.other_hosts)
+    }
+
+    /// The best route for a request that came by `scheme`.
+    pub fn find(&self, input: &RuleInput<'_>, scheme: RouteScheme) -> Option<&Arc<ServedRoute>> {
+        let fits = |route: &proto_route::Route| match (route.scheme, scheme) {
+            (RouteScheme::Both, RouteScheme::Http | RouteScheme::Https) => true,
+            // It redirects, and so keeps a wider plain route from serving its paths. Labels rank as in Traefik.
+            (RouteScheme::Https, RouteScheme::Http) => !route.from_labels,
+            (served, asked) => served == asked,
+        };
+        self.candidates(input.host).iter().find(|route| fits(&route.config.route) && route.rule.matches(input))
+    }
+
+    pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+        let routes = self.candidates(host).iter().filter(|route| route.rule.may_match_host(host));
+        let mut own = routes.filter_map(|route| route.config.route.own_certificate(&route.config.project));
+        let found = own.find_map(|name| self.certificates.get(&name)).or_else(|| self.certificates.get(host));
+        let found = found.or_else(|| self.certificates.get(&wildcard_of(host)?));
+        found.or_else(|| self.certificates.get(FALLBACK_CERTIFICATE)).cloned()
+    }
+
+    pub fn trusts(&self, address: IpAddr) -> bool {
+        self.trusted.iter().any(|range| range.contains(&address))
+    }
+}

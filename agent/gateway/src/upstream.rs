@@ -1,0 +1,196 @@
+//! The tasks behind one port of a service: whose turn it is, which have failed, and the idle connections to each.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use ring::digest::{SHA256, digest};
+use tokio::net::TcpStream;
+
+use crate::body::RequestBody;
+use crate::config::Endpoints;
+use crate::connection::BUFFER_BYTES;
+use crate::locked;
+use crate::metrics::RequestMetrics;
+use crate::workers::PerWorker;
+
+/// Long enough for one lost SYN.
+const CONNECT_WITHIN: Duration = Duration::from_millis(1_500);
+/// How long a task that failed gets requests only if all others have failed too.
+const EJECTED_FOR: Duration = Duration::from_secs(3);
+const IDLE_FOR: Duration = Duration::from_secs(10);
+/// The same for a request that cannot be sent twice. Servers close idle connections after as little as two seconds.
+const SURELY_OPEN_FOR: Duration = Duration::from_secs(1);
+/// For each task and worker.
+const IDLE_MAX: usize = 256;
+
+#[derive(Debug)]
+pub struct Upstream {
+    pub name: String,
+    pub requests: RequestMetrics,
+    port: u16,
+    endpoints: Mutex<(Endpoints, Vec<Arc<Backend>>)>,
+    /// Each worker's copy of the backends, and its place among them.
+    turns: PerWorker<(Vec<Arc<Backend>>, usize)>,
+}
+
+/// One task. A later task at the same address is another backend, and gets none of these connections.
+#[derive(Debug)]
+pub struct Backend {
+    pub address: SocketAddr,
+    /// The value of a sticky cookie; the same on all nodes.
+    pub id: String,
+    is_removed: AtomicBool,
+    pool: PerWorker<Pool>,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    /// With the time of their last use, the latest last.
+    idle: Vec<(Sender, Instant)>,
+    failed_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub enum Sender {
+    Http1(http1::SendRequest<RequestBody>),
+    Http2(http2::SendRequest<RequestBody>),
+}
+
+/// A connection that one request has to itself, also with HTTP/2: a stalled stream cannot hold up another client's.
+/// Returns to the pool when it is dropped.
+#[derive(Debug)]
+pub struct Lease {
+    pub backend: Arc<Backend>,
+    pub sender: Option<Sender>,
+}
+
+impl Upstream {
+    pub fn new(service: &str, port: u16) -> Upstream {
+        let (requests, endpoints, turns) = Default::default();
+        Upstream { name: format!("{service}:{port}"), requests, port, endpoints, turns }
+    }
+
+    pub fn set_endpoints(&self, endpoints: Endpoints) {
+        let mut current = locked(&self.endpoints);
+        if current.0 == endpoints {
+            return;
+        }
+        let backends = Vec::from_iter(endpoints.ready.iter().map(|address| {
+            let known = current.1.iter().find(|backend| backend.address.ip() == *address).cloned();
+            known.unwrap_or_else(|| Arc::new(Backend::new(&self.name, (*address, self.port).into())))
+        }));
+        self.turns.all().for_each(|mut turn| turn.0.clone_from(&backends));
+        // A draining task is stopped once it has no connections.
+        for backend in current.1.iter().filter(|backend| !endpoints.ready.contains(&backend.address.ip())) {
+            backend.is_removed.store(true, Relaxed);
+            backend.pool.all().for_each(|mut pool| pool.idle.clear());
+        }
+        *current = (endpoints, backends);
+    }
+
+    /// Round robin, unless `sticky` names a task that works.
+    pub fn choose(&self, sticky: Option<&[u8]>) -> Option<Arc<Backend>> {
+        let (backends, turn) = &mut *self.turns.own();
+        let works = |backend: &&Arc<Backend>| backend.failed_at().is_none_or(|at| at.elapsed() >= EJECTED_FOR);
+        let named = sticky.and_then(|id| backends.iter().find(|backend| backend.id.as_bytes() == id)).filter(works);
+        let mut in_turn = (0..backends.len()).map(|_| {
+            *turn = (*turn + 1) % backends.len();
+            &backends[*turn]
+        });
+        named.or_else(|| in_turn.find(works)).or_else(|| backends.iter().min_by_key(|b| b.failed_at())).cloned()
+    }
+
+    /// The number of ready tasks, and how long to wait for one that accepts.
+    pub fn patience(&self) -> (usize, Duration) {
+        let (endpoints, _) = &*locked(&self.endpoints);
+        (endpoints.ready.len(), endpoints.wait)
+    }
+
+    /// Whether it has no task but those on lost nodes, which are only a last resort.
+    pub fn is_down(&self) -> bool {
+        let (endpoints, _) = &*locked(&self.endpoints);
+        endpoints.ready.iter().all(|address| endpoints.lost.contains(address))
+    }
+
+    pub fn is_lost(&self, backend: &Backend) -> bool {
+        backend.is_removed.load(Relaxed) && locked(&self.endpoints).0.lost.contains(&backend.address.ip())
+    }
+
+    pub fn close_idle(&self) {
+        for mut pool in locked(&self.endpoints).1.iter().flat_map(|backend| backend.pool.all()) {
+            pool.idle.retain(|(sender, since)| since.elapsed() < IDLE_FOR && !sender.is_closed());
+        }
+    }
+}
+
+impl Backend {
+    fn new(upstream: &str, address: SocketAddr) -> Backend {
+        let id =
+            BASE64_URL_SAFE_NO_PAD.encode(&digest(&SHA256, format!("{upstream} {address}").as_bytes()).as_ref()[..12]);
+        Backend { address, id, is_removed: AtomicBool::new(false), pool: PerWorker::default() }
+    }
+
+    fn failed_at(&self) -> Option<Instant> {
+        self.pool.own().failed_at
+    }
+
+    pub fn eject(&self) {
+        self.pool.all().for_each(|mut pool| pool.failed_at = Some(Instant::now()));
+    }
+
+    pub async fn connect(&self) -> io::Result<TcpStream> {
+        let connected = tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(self.address)).await;
+        let stream = connected.unwrap_or_else(|late| Err(late.into())).inspect_err(|_| self.eject())?;
+        crate::server::tune(&(&stream).into())?;
+        Ok(stream)
+    }
+
+    pub fn idle_connection(&self, http2: bool, can_repeat: bool) -> Option<Sender> {
+        let idle = &mut self.pool.own().idle;
+        let found = idle.iter().rposition(|(sender, _)| match sender {
+            Sender::Http1(sender) => !http2 && sender.is_ready(),
+            Sender::Http2(sender) => http2 && sender.is_ready(),
+        })?;
+        (can_repeat || idle[found].1.elapsed() < SURELY_OPEN_FOR).then(|| idle.remove(found).0)
+    }
+
+    pub async fn new_connection(&self, http2: bool) -> Option<Sender> {
+        let stream = TokioIo::new(self.connect().await.ok()?);
+        if http2 {
+            let mut builder = http2::Builder::new(TokioExecutor::new());
+            builder.initial_stream_window_size(2 * BUFFER_BYTES as u32).max_send_buf_size(BUFFER_BYTES);
+            let (sender, connection) = builder.handshake(stream).await.ok()?;
+            tokio::spawn(connection);
+            return Some(Sender::Http2(sender));
+        }
+        let (sender, connection) =
+            http1::Builder::new().writev(false).max_buf_size(BUFFER_BYTES).handshake(stream).await.ok()?;
+        tokio::spawn(connection.with_upgrades());
+        Some(Sender::Http1(sender))
+    }
+}
+
+impl Sender {
+    fn is_closed(&self) -> bool {
+        match self {
+            Sender::Http1(sender) => sender.is_closed(),
+            Sender::Http2(sender) => sender.is_closed(),
+        }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let idle = &mut self.backend.pool.own().idle;
+        if let Some(sender) = self.sender.take().filter(|s| !s.is_closed() && !self.backend.is_removed.load(Relaxed)) {
+            idle.drain(..usize::from(idle.len() >= IDLE_MAX));
+            idle.push((sender, Instant::now()));
+        }
+    }
+}

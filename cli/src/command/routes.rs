@@ -1,0 +1,167 @@
+//! Routes on the screen: `ctl get routes`, `ctl why HOST`, and the addresses at the end of `ctl apply`.
+
+use std::time::Duration;
+
+use proto::spec::ProjectSpec;
+use proto::v1::{self, RouteStatus};
+use serde_json::{Value, json};
+
+use crate::args::{Format, GetArgs};
+use crate::client::Client;
+use crate::exit::{Exit, Failure};
+use crate::name::full;
+use crate::output::json::{List, to_json, to_yaml};
+use crate::output::table::{Cell, Table};
+use crate::session::Session;
+use crate::time::rfc3339;
+
+const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+fn service(route: &RouteStatus) -> String {
+    route.service.as_ref().map(full).unwrap_or_default()
+}
+
+fn name(route: &RouteStatus) -> String {
+    format!("{}/{}", service(route), route.name)
+}
+
+fn target(route: &RouteStatus) -> String {
+    if route.port == 0 { service(route) } else { format!("{}:{}", service(route), route.port) }
+}
+
+/// The host of a URL, or the text itself.
+fn host_of(text: &str) -> &str {
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    rest.split(['/', ':']).next().unwrap_or(rest).trim_end_matches('.')
+}
+
+/// Whether a name that is no service, project or node can be a host. `web.3` is a slot.
+pub fn is_host(text: &str) -> bool {
+    host_of(text).rsplit_once('.').is_some_and(|(_, last)| last.starts_with(char::is_alphabetic))
+}
+
+/// The routes of a host or URL, or the one with this full name.
+async fn select(client: &Client, project: Option<&str>, asked: &str) -> Result<v1::GetGatewayResponse, Failure> {
+    let is_name = asked.contains('/') && !asked.contains("://") && !is_host(asked);
+    let mut answer = client.gateway(project.unwrap_or_default(), if is_name { "" } else { host_of(asked) }).await?;
+    answer.routes.retain(|route| !is_name || name(route) == asked || service(route) == asked);
+    if answer.routes.is_empty() && !asked.is_empty() {
+        let hint = "`ctl get routes` lists them; `x-wherry: {http: {host: NAME}}` in a service adds one";
+        return Err(Failure::refused(format!("no route matches `{asked}`")).hint(hint));
+    }
+    Ok(answer)
+}
+
+pub async fn list(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure> {
+    if args.stale {
+        return Err(Failure::usage("--stale does not work with routes"));
+    }
+    let (client, format, mut shown) = (session.client().await?, args.output.or_names(args.quiet).format, None);
+    loop {
+        let answer = select(&client, args.scope.project.as_deref(), args.name.as_deref().unwrap_or_default()).await?;
+        if shown.as_ref() != Some(&answer.routes) {
+            match render(&answer, format, session.terminal.width).as_str() {
+                "" => session.terminal.say("no routes; `x-wherry: {http: {host: NAME}}` in a service adds one"),
+                text => session.terminal.print(text)?,
+            }
+        }
+        shown = Some(answer.routes);
+        if !args.watch || tokio::time::timeout(WATCH_EVERY, tokio::signal::ctrl_c()).await.is_ok() {
+            return Ok(Exit::Done);
+        }
+    }
+}
+
+fn render(answer: &v1::GetGatewayResponse, format: Format, width: Option<usize>) -> String {
+    let list =
+        || List { kind: "RouteList", revision: answer.revision, items: answer.routes.iter().map(item).collect() };
+    match format {
+        Format::Json => to_json(&list()),
+        Format::Yaml => to_yaml(&list()),
+        _ if answer.routes.is_empty() => String::new(),
+        Format::Name => answer.routes.iter().map(|route| name(route) + "\n").collect(),
+        Format::Table => table(&answer.routes, 5).render(width),
+        Format::Wide => table(&answer.routes, 8).render(None),
+    }
+}
+
+fn table(routes: &[RouteStatus], columns: usize) -> Table {
+    let mut table =
+        Table::new(&["URL", "SERVICE", "STATE", "CERTIFICATE", "REASON", "NAME", "MIDDLEWARES", "RULE"][..columns]);
+    for route in routes {
+        for url in &route.urls {
+            let certificate = route.certificates.iter().find(|c| c.name == host_of(url)).or(route.certificates.last());
+            let issuer = certificate.map_or("-", |certificate| &certificate.issuer);
+            let rest = [issuer, &route.cause, &route.name, &route.middlewares.join(","), &route.rule].map(Cell::from);
+            table.row(
+                [url.into(), target(route).into(), Cell::state(&route.state)]
+                    .into_iter()
+                    .chain(rest)
+                    .take(columns)
+                    .collect(),
+            );
+        }
+    }
+    table
+}
+
+fn expiry(certificate: &v1::CertificateStatus) -> Option<String> {
+    Some(certificate.expires_at_unix_ms).filter(|at| *at > 0).and_then(rfc3339)
+}
+
+fn item(route: &RouteStatus) -> Value {
+    let certificates =
+        route.certificates.iter().map(|c| json!({"name": c.name, "issuer": c.issuer, "expires_at": expiry(c)}));
+    json!({
+        "name": name(route), "service": service(route), "port": route.port, "urls": route.urls, "rule": route.rule,
+        "state": route.state, "reason": route.cause, "ready": route.ready_tasks, "middlewares": route.middlewares,
+        "certificates": Vec::from_iter(certificates),
+    })
+}
+
+/// Explains the first route that is not ready, and lists all.
+pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<v1::WhyResponse, Failure> {
+    let routes = select(client, project, asked).await?.routes;
+    let worst = routes.iter().min_by_key(|route| route.state == "ready").cloned().unwrap_or_default();
+    let all =
+        routes.iter().map(|r| format!("{} -> {}: {}, ready tasks: {}", r.rule, target(r), r.state, r.ready_tasks));
+    let certificates = worst
+        .certificates
+        .iter()
+        .filter_map(|c| Some(format!("certificate {} ({}) expires {}", c.name, c.issuer, expiry(c)?)));
+    let (now, detail) =
+        (format!("the route to {} is {}", target(&worst), worst.state), all.chain(certificates).collect());
+    Ok(v1::WhyResponse { now, cause: worst.cause, next: worst.next, detail })
+}
+
+/// Each service with the addresses that the gateway serves for it. Says what is wrong with the others.
+pub async fn urls(session: &mut Session, client: &Client, spec: &ProjectSpec) -> Vec<(String, String)> {
+    if spec.services.values().all(|service| service.routes.is_empty()) {
+        return Vec::new();
+    }
+    // The project runs, whatever this answers.
+    let routes = settled(client, spec.name.as_str()).await.unwrap_or_default();
+    session.terminal.notes(routes.is_empty().then_some("the servers did not confirm the routes; see `ctl get routes`"));
+    let troubled = routes.iter().filter(|route| matches!(route.state.as_str(), "degraded" | "unavailable"));
+    session.terminal.notes(troubled.map(|route| format!("{}: {}", route.urls.join(", "), route.cause)));
+    let served = routes.iter().filter(|route| matches!(route.state.as_str(), "ready" | "pending"));
+    let mut urls = Vec::from_iter(
+        served.flat_map(|r| r.urls.iter().filter_map(|url| Some((r.service.clone()?.service, url.clone())))),
+    );
+    urls.dedup();
+    urls
+}
+
+/// Gives the leader a few seconds for an image's port and a first certificate, but does not wait for ACME.
+async fn settled(client: &Client, project: &str) -> Option<Vec<RouteStatus>> {
+    let is_new =
+        |r: &RouteStatus| r.state == "pending" && (r.port == 0 || r.certificates.iter().any(|c| c.issuer == "none"));
+    let mut looks = 0..15;
+    loop {
+        let routes = client.gateway(project, "").await.ok()?.routes;
+        if !routes.iter().any(is_new) || looks.next().is_none() {
+            return Some(routes);
+        }
+        tokio::time::sleep(WATCH_EVERY / 5).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! Admits routes: each is valid, and a host belongs to one project.
+
+use proto::id::{ServiceKey, ServiceName};
+use proto::route::rule::ANY_HOST;
+use proto::route::{ROUTES_PER_SERVICE_MAX, Route, is_local_name};
+use proto::spec::ProjectSpec;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::problem;
+use crate::gateway::{Obstacles, publishes, routes};
+use crate::outcome::FieldProblem;
+use crate::state::State;
+
+/// All routes travel to each node in one message.
+const ROUTES_MAX_BYTES: usize = 1 << 20;
+
+fn routes_of(spec: &ProjectSpec) -> impl Iterator<Item = (&ServiceName, &Route)> {
+    spec.services.iter().flat_map(|(name, service)| service.routes.iter().map(move |route| (name, route)))
+}
+
+fn field(service: &ServiceName, route: &Route) -> String {
+    format!("services.{service}.{}", if route.from_labels { "labels" } else { "x-wherry.http" })
+}
+
+pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
+    problems.extend(taken_port(state, spec));
+    if routes_of(spec).next().is_none() {
+        return;
+    }
+    let others = routes(state).filter(|(key, _)| key.project != spec.name).map(|(_, route)| route);
+    if others.chain(routes_of(spec).map(|(_, route)| route)).map(proto::gateway::weight).sum::<usize>()
+        > ROUTES_MAX_BYTES
+    {
+        return problems.push(problem(
+            "services",
+            "the cluster's routes would be larger than 1 MiB",
+            "use wildcards, or fewer routes",
+        ));
+    }
+    let (mut names, mut conditions) = (BTreeSet::new(), BTreeMap::new());
+    for (service, route) in routes_of(spec) {
+        let twin = conditions.insert((&route.rule, route.priority, route.scheme.as_str()), service);
+        let fault = match (route.check(), twin) {
+            (Err(why), _) => why,
+            _ if spec.services[service].routes.len() > ROUTES_PER_SERVICE_MAX => {
+                let message = format!("a service can have at most {ROUTES_PER_SERVICE_MAX} routes");
+                return problems.push(problem(&field(service, route), &message, "list several hosts in one route"));
+            }
+            _ if !names.insert((service, &route.name)) => "its name is used twice".to_owned(),
+            (_, Some(other)) if !route.from_labels => format!("`{other}` has a route for the same requests"),
+            _ => continue,
+        };
+        problems.push(problem(&field(service, route), &format!("route `{:.128}`: {fault}", route.name), ""));
+    }
+    taken_hosts(state, spec, problems);
+}
+
+fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
+    let reads_labels = Obstacles::of(state).labels.is_none();
+    let claims = |route: &Route| if reads_labels || !route.from_labels { route.claims() } else { Vec::new() };
+    let mut owners: BTreeMap<String, &ServiceKey> = BTreeMap::new();
+    for (key, route) in routes(state).filter(|(key, _)| key.project != spec.name) {
+        owners.extend(claims(route).into_iter().map(|claim| (claim, key)));
+    }
+    for (service, route) in routes_of(spec) {
+        for (claim, owner) in claims(route).iter().filter_map(|claim| owners.remove_entry(claim)) {
+            let message = match claim.as_str() {
+                ANY_HOST => format!("`{owner}` has a route without a host already"),
+                host => format!("host {host} belongs to `{owner}`"),
+            };
+            let hint = match route.from_labels {
+                true => "choose another host; if your own proxy reads the labels: `ctl gateway settings labels=off`",
+                false => "choose another host, or put both services into one project",
+            };
+            problems.push(problem(&field(service, route), &message, hint));
+        }
+    }
+}
+
+/// The gateway gives its ports up to a service, but not while it serves a public site of another project.
+fn taken_port(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
+    let settings = &state.gateway().settings;
+    let (port, service) = [settings.http_port, settings.https_port].into_iter().flatten().find_map(|port| {
+        let (name, _) = spec.services.iter().find(|(_, service)| publishes(service, port))?;
+        (!state.services().any(|service| publishes(&service.spec, port))).then_some((port, name))
+    })?;
+    let is_public = |route: &Route| !route.from_labels && !route.claims().iter().all(|host| is_local_name(host));
+    let (user, _) = routes(state).find(|(key, route)| key.project != spec.name && is_public(route))?;
+    let message = format!("port {port} is used by the gateway for `{user}`");
+    Some(problem(
+        &format!("services.{service}.ports"),
+        &message,
+        "write `x-wherry: {http: {host: NAME}}` instead, or publish another port",
+    ))
+}
+
+/// For a project that was just applied.
+pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTreeSet<String> {
+    if routes_of(spec).next().is_none() && !crate::gateway::may_differ(before, after) {
+        return BTreeSet::new();
+    }
+    let (earlier, now) = (Obstacles::of(before), Obstacles::of(after));
+    let lacks_acme = after.gateway().settings.acme.directory.is_none();
+    let notice = |(key, route): (&ServiceKey, &Route)| match (now.to(route), key.project == spec.name) {
+        (Some(why), is_own) if is_own || earlier.to(route).is_none() => {
+            Some(format!("the gateway does not serve {key}: {why}"))
+        }
+        (None, true) if lacks_acme && !route.certificate_names().iter().all(|name| is_local_name(name)) => Some(
+            "certificates come from the cluster's local authority, which browsers do not trust; for public ones, run \
+             `ctl gateway settings acme=letsencrypt` once"
+                .to_owned(),
+        ),
+        _ => None,
+    };
+    routes(after).filter_map(notice).collect()
+}

@@ -1,0 +1,98 @@
+//! Which certificates the routes need, and what is due for each. The leader's `certificates` room carries it out.
+
+use proto::revision::Wall;
+use proto::route::{AcmeSettings, ChallengeKind, is_local_name, wildcard_of};
+use std::collections::BTreeSet;
+
+use crate::gateway::{Obstacles, routes};
+use crate::model::gateway::{GatewayState, OrderFailure};
+use crate::state::State;
+
+/// After the first, second, ... failure in a row. Let's Encrypt allows five failed checks of a name in an hour.
+const RETRY_AFTER_S: [u64; 6] = [10, 120, 600, 1_800, 3_600, 4 * 3_600];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CertificateStep {
+    /// Also for a name whose order has not succeeded yet: clients get a warning instead of no answer.
+    IssueLocally,
+    Order,
+    /// Nothing is due, unless the authority hints at an earlier renewal.
+    FollowHints,
+    Forget,
+}
+
+/// Hosts and wildcards. A host is left out if a wildcard from the same authority covers it, and no earlier
+/// certificate of its own is in use.
+pub fn wanted(state: &State) -> BTreeSet<String> {
+    let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
+    let served = routes(state).filter(|(_, route)| obstacles.https.is_none() && obstacles.to(route).is_none());
+    let all: BTreeSet<String> = served.flat_map(|(_, route)| route.certificate_names()).collect();
+    let is_covered = |name: &String| {
+        gateway.settings.acme.challenge == ChallengeKind::Dns
+            && gateway.certificates.get(name).is_none_or(|own| own.directory.is_none())
+            && wildcard_of(name).is_some_and(|wildcard| wildcard != *name && all.contains(&wildcard))
+    };
+    all.iter().filter(|name| !is_covered(name)).cloned().collect()
+}
+
+/// Where the certificate for `name` should come from; `None` is the local authority.
+pub fn directory<'a>(acme: &'a AcmeSettings, name: &str) -> Option<&'a String> {
+    acme.directory.as_ref().filter(|_| !is_local_name(name))
+}
+
+pub fn next_step(gateway: &GatewayState, name: &str, is_wanted: bool, now: Wall) -> Option<CertificateStep> {
+    let Some(current) = gateway.certificates.get(name).filter(|current| now < current.expires_at) else {
+        return Some(if is_wanted { CertificateStep::IssueLocally } else { CertificateStep::Forget });
+    };
+    let (is_local, is_due) = (current.directory.is_none(), now >= current.renew_at);
+    match directory(&gateway.settings.acme, name) {
+        // One from ACME is kept while it is valid: the route may come back, and orders are rationed.
+        _ if !is_wanted => is_local.then_some(CertificateStep::Forget),
+        _ if is_local && is_due => Some(CertificateStep::IssueLocally),
+        None => None,
+        Some(_) if current.failure.as_ref().is_some_and(|failure| now < failure.retry_at) => None,
+        wanted if is_due || wanted != current.directory.as_ref() => Some(CertificateStep::Order),
+        Some(_) => Some(CertificateStep::FollowHints),
+    }
+}
+
+/// When a third of the time from `now` is left.
+pub fn renewal_time(now: Wall, expires_at: Wall) -> Wall {
+    Wall(now.0 + expires_at.0.saturating_sub(now.0) / 3 * 2)
+}
+
+pub fn failure(earlier: Option<&OrderFailure>, message: &str, now: Wall) -> OrderFailure {
+    let before = earlier.map_or(0, |failure| failure.in_a_row);
+    let pause_s = RETRY_AFTER_S[(before as usize).min(RETRY_AFTER_S.len() - 1)];
+    let message = message.chars().take(500).map(|c| if c.is_control() { ' ' } else { c }).collect();
+    OrderFailure { message, in_a_row: before.saturating_add(1), retry_at: Wall(now.0 + pause_s * 1_000) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CertificateStep::*;
+    use super::*;
+    use crate::model::gateway::{KeyAndChain, ManagedCertificate};
+    use proto::id::BlobDigest;
+
+    #[test]
+    fn a_certificate_is_renewed_in_time_and_kept_while_it_is_valid() {
+        let (mut gateway, directory, blob) =
+            (GatewayState::default(), Some("https://acme.test".to_owned()), BlobDigest(String::new()));
+        gateway.settings.acme.directory.clone_from(&directory);
+        let (content, expires_at) = (KeyAndChain { key: blob.clone(), chain: blob }, Wall(90_000));
+        let renew_at = renewal_time(Wall(0), expires_at);
+        let issued = ManagedCertificate { content, directory, expires_at, renew_at, order: None, failure: None };
+        let mut steps = |name: &str, current: &ManagedCertificate, is_wanted| {
+            gateway.certificates.insert(name.to_owned(), current.clone());
+            [59, 60, 70, 90].map(|second| next_step(&gateway, name, is_wanted, Wall(second * 1_000)))
+        };
+        assert_eq!(steps("a.test", &issued, true), [FollowHints, Order, Order, IssueLocally].map(Some));
+        assert_eq!(steps("a.test", &issued, false), [None, None, None, Some(Forget)]);
+        let failed = ManagedCertificate { failure: Some(failure(None, "no", renew_at)), ..issued.clone() };
+        assert_eq!(steps("a.test", &failed, true)[1..3], [None, Some(Order)]);
+        let local = ManagedCertificate { directory: None, ..issued };
+        assert_eq!(steps("a.test", &local, true)[0], Some(Order));
+        assert_eq!(steps("a.localhost", &local, true)[..2], [None, Some(IssueLocally)]);
+    }
+}

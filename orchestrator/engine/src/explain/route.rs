@@ -1,0 +1,101 @@
+//! The state of a route, for `ctl get routes` and `ctl why HOST`.
+
+use proto::id::ServiceKey;
+use proto::revision::Wall;
+use proto::route::{Route, wildcard_of};
+
+use crate::certificates::directory;
+use crate::gateway::Obstacles;
+use crate::model::gateway::ManagedCertificate;
+use crate::state::State;
+use crate::words::span;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RouteVerdict {
+    pub state: &'static str,
+    pub cause: String,
+    pub next: String,
+}
+
+fn verdict(state: &'static str, cause: &str, next: &str) -> RouteVerdict {
+    RouteVerdict { state, cause: cause.to_owned(), next: next.to_owned() }
+}
+
+pub fn ready_tasks(state: &State, key: &ServiceKey) -> usize {
+    state
+        .tasks_of(key)
+        .filter(|t| t.is_wanted() && t.status.is_ready() && state.node(t.node).is_some_and(|n| n.is_up()))
+        .count()
+}
+
+/// The certificate that nodes present for a name.
+pub fn certificate<'a>(state: &'a State, name: &str) -> Option<&'a ManagedCertificate> {
+    let all = &state.gateway().certificates;
+    all.get(name).or_else(|| all.get(&wildcard_of(name)?))
+}
+
+/// The gravest thing that is wrong with it.
+pub fn route_verdict(state: &State, obstacles: &Obstacles, key: &ServiceKey, route: &Route, now: Wall) -> RouteVerdict {
+    if let Some(why) = obstacles.to(route) {
+        return verdict("inactive", why, "nothing, until that changes; see `ctl gateway settings`");
+    } else if let Some(why) = &route.refused {
+        return verdict("refused", why, "requests get 503 until the labels are corrected and applied");
+    }
+    let unready = |key: &ServiceKey| {
+        let next = format!("requests get 503; see `ctl why {key}`");
+        (ready_tasks(state, key) == 0).then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
+    };
+    let of_auth = |auth| {
+        let cause = "forward auth names no service of this project or of a network that it shares";
+        let missing = || Some(verdict("unavailable", cause, "requests get 503 until that service exists"));
+        crate::gateway::auth_service(state, key, auth).map_or_else(missing, unready)
+    };
+    let found = unready(key)
+        .filter(|_| route.port != 0 || route.port_from_image)
+        .or_else(|| route.forward_auths().find_map(of_auth));
+    let names = if obstacles.https.is_none() { route.certificate_names() } else { Vec::new() };
+    found
+        .or_else(|| of_image(state, key).filter(|_| route.port_from_image))
+        .or_else(|| of_nodes(state, key, route))
+        .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
+        .unwrap_or_else(|| verdict("ready", "", "nothing; it is in the desired state"))
+}
+
+fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {
+    let Some(known) = state.gateway().image_ports.get(key) else {
+        return Some(verdict("pending", "the image's port is not known yet", "the leader asks a node for it"));
+    };
+    let cause = "the image exposes no TCP port; write the port in the route, or under `expose:`";
+    (known.port == 0).then(|| verdict("unavailable", cause, "requests get 503"))
+}
+
+/// A node reports one problem a line. One about a certificate concerns only the routes that use it.
+fn of_nodes(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
+    let names =
+        Vec::from_iter(route.certificate_names().into_iter().chain(route.own_certificate(key.project.as_str())));
+    let concerns = |line: &&str| {
+        let about = line.strip_prefix("certificate `").and_then(|rest| rest.split_once('`'));
+        about.is_none_or(|(about, _)| names.iter().any(|name| name == about))
+    };
+    state.nodes().filter(|node| node.is_up()).find_map(|node| {
+        let cause =
+            format!("on node {}, {}", node.info.hostname, node.conditions.gateway_problem.lines().find(concerns)?);
+        Some(verdict("degraded", &cause, "the node serves the route as soon as that is corrected"))
+    })
+}
+
+fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> {
+    let Some(current) = certificate(state, name) else {
+        return Some(verdict("pending", &format!("{name} has no certificate yet"), "the leader issues one"));
+    };
+    let wanted = directory(&state.gateway().settings.acme, name)?;
+    let is_renewal = current.directory.as_ref() == Some(wanted);
+    let Some(failure) = &current.failure else {
+        let cause = format!("the certificate for {name} is being ordered from {wanted}");
+        return (!is_renewal).then(|| verdict("pending", &cause, "it is served as soon as it is issued"));
+    };
+    let cause = format!("ordering the certificate for {name} failed: {}", failure.message);
+    let wait = span(failure.retry_at.0.saturating_sub(now.0));
+    let next = format!("another order in {wait}, or at once after `ctl gateway retry`");
+    Some(verdict(if is_renewal { "degraded" } else { "pending" }, &cause, &next))
+}

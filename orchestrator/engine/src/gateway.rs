@@ -1,0 +1,137 @@
+//! Projection: which routes the gateway serves, on which ports, and where it gives way to a proxy of the user's.
+
+use proto::gateway::{CertificateSource, GatewayTable, ServiceRoute};
+use proto::id::ServiceKey;
+use proto::route::{AcmeSettings, ForwardAuth, GatewaySettings, Route, RouteScheme, is_label_proxy};
+use proto::spec::{Protocol, ServiceSpec};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::endpoint::aliases;
+use crate::model::{Service, Task};
+use crate::networks;
+use crate::state::State;
+
+/// What keeps the gateway from serving routes, in words.
+#[derive(Debug)]
+pub struct Obstacles {
+    pub labels: Option<String>,
+    pub http: Option<String>,
+    pub https: Option<String>,
+}
+
+impl Obstacles {
+    pub fn of(state: &State) -> Obstacles {
+        let settings = &state.gateway().settings;
+        let find = |applies: &dyn Fn(&ServiceSpec) -> bool| state.services().find(|s| applies(&s.spec)).map(|s| &s.key);
+        let of_port = |setting: &str, port: Option<u16>| match port {
+            None => Some(format!("the gateway's setting `{setting}` is off")),
+            Some(port) => find(&|spec| publishes(spec, port)).map(|key| format!("port {port} is published by {key}")),
+        };
+        let labels = match settings.labels {
+            false => Some("the gateway's setting `labels` is off".to_owned()),
+            true => find(&|spec| is_label_proxy(&spec.container.image)).map(|key| format!("labels are left to {key}")),
+        };
+        Obstacles {
+            labels,
+            http: of_port("http-port", settings.http_port),
+            https: of_port("https-port", settings.https_port),
+        }
+    }
+
+    /// Why the route is not served at all.
+    pub fn to(&self, route: &Route) -> Option<&String> {
+        self.labels.as_ref().filter(|_| route.from_labels).or(match route.scheme {
+            RouteScheme::Http => self.http.as_ref(),
+            RouteScheme::Both => self.http.as_ref().and(self.https.as_ref()),
+            RouteScheme::Https | RouteScheme::Passthrough => self.https.as_ref(),
+        })
+    }
+}
+
+pub fn publishes(spec: &ServiceSpec, port: u16) -> bool {
+    spec.ports.iter().any(|published| published.published == port && published.protocol == Protocol::Tcp)
+}
+
+pub fn routes(state: &State) -> impl Iterator<Item = (&ServiceKey, &Route)> {
+    state.services().filter(|s| !s.removing).flat_map(|s| s.spec.routes.iter().map(|route| (&s.key, route)))
+}
+
+pub fn table(state: &State) -> GatewayTable {
+    let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
+    let ours = Vec::from_iter(routes(state).filter(|(_, route)| !route.from_labels || obstacles.labels.is_none()));
+    if ours.iter().all(|(_, route)| obstacles.to(route).is_some()) {
+        return GatewayTable::default();
+    }
+    let needs_tls = ours.iter().any(|(_, route)| route.scheme != RouteScheme::Http);
+    let managed = gateway
+        .certificates
+        .iter()
+        .map(|(name, c)| (name.clone(), vec![c.content.chain.0.clone(), c.content.key.0.clone()]));
+    let own = ours.iter().filter_map(|(key, route)| {
+        Some((
+            route.own_certificate(key.project.as_str())?,
+            route.certificate.iter().map(|s| s.digest.clone()).collect(),
+        ))
+    });
+    let wanted = crate::certificates::wanted(state);
+    let certificates = BTreeMap::from_iter(managed.filter(|(name, _)| wanted.contains(name)).chain(own));
+    GatewayTable {
+        settings: GatewaySettings {
+            http_port: gateway.settings.http_port.filter(|_| obstacles.http.is_none()),
+            https_port: gateway.settings.https_port.filter(|_| obstacles.https.is_none() && needs_tls),
+            acme: AcmeSettings::default(),
+            ..gateway.settings.clone()
+        },
+        routes: ours.into_iter().map(|(key, route)| service_route(state, key, route)).collect(),
+        certificates: certificates.into_iter().map(|(name, blobs)| CertificateSource { name, blobs }).collect(),
+        challenges: gateway.certificates.values().filter_map(|c| c.order.as_ref()?.challenge.clone()).collect(),
+    }
+}
+
+/// False only if `table` is the same for both, apart from the services of forward auth. Costs what has changed.
+pub fn may_differ(before: &State, after: &State) -> bool {
+    let ports = [after.gateway().settings.http_port, after.gateway().settings.https_port];
+    let share = |service: Option<&Arc<Service>>| {
+        let taken = |s: &Service| ports.map(|port| port.is_some_and(|port| publishes(&s.spec, port)));
+        let routes = service.filter(|s| !s.removing).map(|s| s.spec.routes.clone()).unwrap_or_default();
+        (routes, service.map(|s| (taken(s), is_label_proxy(&s.spec.container.image))).unwrap_or_default())
+    };
+    before.gateway() != after.gateway()
+        || State::services_moved(before, after).any(|[old, new]| share(old) != share(new))
+}
+
+/// The service that a forward-auth URL of `from` names: in its project, or else on a network that both are on.
+pub fn auth_service<'a>(state: &'a State, from: &ServiceKey, auth: &ForwardAuth) -> Option<&'a ServiceKey> {
+    let (name, shared) = (auth.uri().ok()?.host()?.to_ascii_lowercase(), networks::of(state, state.service(from)?));
+    let is_named = |s: &&Arc<Service>| s.key.service.in_dns() == name.as_str() || aliases(s).contains(&name);
+    let is_near = |s: &&Arc<Service>| networks::of(state, s).keys().any(|network| shared.contains_key(network));
+    let own = state.services().find(|s| s.key.project == from.project && is_named(s));
+    own.or_else(|| state.services().filter(is_named).find(is_near)).map(|service| &service.key)
+}
+
+fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute {
+    let resolved =
+        route.forward_auths().filter_map(|auth| Some((auth.url.clone(), auth_service(state, key, auth)?.clone())));
+    ServiceRoute {
+        service: key.clone(),
+        route: Route { port: port(state, key, route), ..route.clone() },
+        auth_services: resolved.collect(),
+    }
+}
+
+/// The container's port; 0 if the route needs none, or it is not known.
+pub fn port(state: &State, key: &ServiceKey, route: &Route) -> u16 {
+    let of_image = state.gateway().image_ports.get(key).filter(|_| route.port == 0 && route.port_from_image);
+    of_image.map_or(route.port, |known| known.port)
+}
+
+/// A ready task of each service whose routes need a port that its present image has not been asked for.
+pub fn unknown_ports(state: &State) -> Vec<Arc<Task>> {
+    let is_known =
+        |s: &Service| state.gateway().image_ports.get(&s.key).is_some_and(|known| known.spec_hash == s.spec_hash);
+    let open = state.services().filter(|s| s.spec.routes.iter().any(|route| route.port_from_image) && !is_known(s));
+    let can_say = |task: &Task| task.status.is_ready() && state.node(task.node).is_some_and(|node| node.is_up());
+    open.filter_map(|s| state.tasks_of(&s.key).find(|task| task.spec_hash == s.spec_hash && can_say(task)).cloned())
+        .collect()
+}

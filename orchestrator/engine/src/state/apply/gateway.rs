@@ -1,0 +1,64 @@
+//! Changes the gateway's settings, and stores what the leader has got for its certificates.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{State, done};
+use crate::model::gateway::{GatewayChange, GatewayState, ManagedCertificate};
+use crate::outcome::{FieldProblem, Outcome, Rejection};
+use crate::words::span;
+
+pub(super) fn change(state: &mut State, change: &GatewayChange) -> Outcome {
+    let mut gateway = (*state.gateway).clone();
+    match change {
+        GatewayChange::Configure(changes) => {
+            if let Err(message) = configure(&mut gateway, changes) {
+                let problem = FieldProblem { field: "settings".to_owned(), message, hint: String::new() };
+                return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
+            }
+        }
+        GatewayChange::SetImagePort { service, port } => {
+            let all = gateway.image_ports.update(service.clone(), port.clone());
+            gateway.image_ports = all.into_iter().filter(|(key, _)| state.service(key).is_some()).collect();
+        }
+        GatewayChange::FoundAuthority(authority) => _ = gateway.local_authority.get_or_insert(authority.clone()),
+        GatewayChange::SetAccount { directory, credentials } => {
+            if gateway.settings.acme.directory.as_ref() == Some(directory) {
+                gateway.acme_account.clone_from(credentials);
+            }
+        }
+        GatewayChange::SetCertificate { name, certificate: None } => _ = gateway.certificates.remove(name),
+        GatewayChange::SetCertificate { name, certificate: Some(now) } => {
+            if let Some(before) = gateway.certificates.insert(name.clone(), (**now).clone()) {
+                record(state, name, &before, now);
+            }
+        }
+    }
+    let changed = *state.gateway != gateway;
+    state.gateway = Arc::new(gateway);
+    done(state, changed)
+}
+
+/// Naming any ACME setting, even with its present value, retries failed orders at once.
+fn configure(gateway: &mut GatewayState, changes: &BTreeMap<String, String>) -> Result<(), String> {
+    let before = gateway.settings.acme.clone();
+    gateway.settings = gateway.settings.clone().with(changes)?;
+    let acme = &gateway.settings.acme;
+    gateway.acme_account.take_if(|_| (&before.directory, &before.email) != (&acme.directory, &acme.email));
+    if changes.keys().any(|name| name.starts_with("acme")) {
+        for (name, certificate) in gateway.certificates.clone() {
+            let order = certificate.order.filter(|_| before == *acme);
+            gateway.certificates.insert(name, ManagedCertificate { order, failure: None, ..certificate });
+        }
+    }
+    Ok(())
+}
+
+fn record(state: &mut State, name: &str, before: &ManagedCertificate, now: &ManagedCertificate) {
+    if now.directory.is_some() && now.content != before.content {
+        let left = span(now.expires_at.0.saturating_sub(state.wall.0));
+        state.record("gateway".to_owned(), "certificate-issued", format!("{name}: valid for {left}"));
+    } else if let Some(failure) = now.failure.as_ref().filter(|_| now.failure != before.failure) {
+        state.record("gateway".to_owned(), "certificate-failed", format!("{name}: {}", failure.message));
+    }
+}

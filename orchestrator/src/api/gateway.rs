@@ -1,0 +1,90 @@
+//! Answers `GetGateway`: routes with their states, and the settings. Holds nothing that a viewer may not see.
+
+use proto::id::{BlobDigest, ServiceKey};
+use proto::route::rule::Rule;
+use proto::route::{GatewaySettings, Route, RouteScheme, wildcard_of};
+use proto::v1;
+
+use super::Api;
+use crate::engine::State;
+use crate::engine::explain::route::{RouteVerdict, certificate, ready_tasks, route_verdict};
+use crate::engine::gateway::{Obstacles, port, routes};
+
+impl Api {
+    pub(super) fn gateway(&self, request: &v1::GetGatewayRequest) -> v1::GetGatewayResponse {
+        let (state, host) = (self.present(), request.host.to_ascii_lowercase());
+        let obstacles = Obstacles::of(&state);
+        let owner_of =
+            |name: String| routes(&state).find(|(_, route)| route.claims().contains(&name)).map(|(key, _)| key);
+        let owner = wildcard_of(&host).and_then(|wildcard| owner_of(host.clone()).or_else(|| owner_of(wildcard)));
+        let asked = routes(&state).filter(|(key, _)| {
+            (request.project.is_empty() || key.project.as_str() == request.project)
+                && owner.is_none_or(|o| o.project == key.project)
+        });
+        let statuses = asked.filter_map(|(key, route)| {
+            let rule = route.rule.parse().ok().filter(|rule: &Rule| host.is_empty() || rule.may_match_host(&host))?;
+            Some(self.route_status(&state, &obstacles, key, route, &rule))
+        });
+        let root =
+            state.gateway().local_authority.as_ref().and_then(|root| self.sealer.unseal(state.blob(&root.chain)?).ok());
+        v1::GetGatewayResponse {
+            routes: statuses.collect(),
+            settings: state.gateway().settings.entries(),
+            root_certificate: root.map(|pem| String::from_utf8_lossy(&pem).into_owned()).unwrap_or_default(),
+            revision: state.revision().0,
+        }
+    }
+
+    fn route_status(
+        &self,
+        state: &State,
+        obstacles: &Obstacles,
+        key: &ServiceKey,
+        route: &Route,
+        rule: &Rule,
+    ) -> v1::RouteStatus {
+        let (now, own) = (self.clock.wall(), self.own_certificate(state, route));
+        let mut verdict = route_verdict(state, obstacles, key, route, now);
+        if let Some(own) =
+            own.as_ref().filter(|own| verdict.state == "ready" && (1..now.0).contains(&own.expires_at_unix_ms))
+        {
+            let cause = format!("the certificate in secret `{}` has expired", own.name);
+            verdict = RouteVerdict { state: "degraded", cause, next: "replace its file and apply".to_owned() };
+        }
+        let managed = route.certificate_names().into_iter().map(|name| {
+            let current = certificate(state, &name);
+            let issuer = current.map_or("none", |c| if c.directory.is_some() { "acme" } else { "local" }).to_owned();
+            v1::CertificateStatus { name, issuer, expires_at_unix_ms: current.map_or(0, |c| c.expires_at.0) }
+        });
+        v1::RouteStatus {
+            name: route.name.clone(),
+            service: Some(key.into()),
+            port: port(state, key, route).into(),
+            rule: route.rule.clone(),
+            urls: urls(&state.gateway().settings, route, rule),
+            middlewares: route.middlewares.iter().map(|middleware| middleware.kind().to_owned()).collect(),
+            state: verdict.state.to_owned(),
+            cause: verdict.cause,
+            next: verdict.next,
+            ready_tasks: ready_tasks(state, key) as u32,
+            certificates: managed.chain(own).collect(),
+        }
+    }
+
+    fn own_certificate(&self, state: &State, route: &Route) -> Option<v1::CertificateStatus> {
+        let secret = route.certificate.first()?;
+        let pem = state.blob(&BlobDigest(secret.digest.clone())).and_then(|blob| self.sealer.unseal(blob).ok());
+        let expires_at_unix_ms = pem.and_then(|pem| crate::certificates::expiry(&pem)).unwrap_or_default().0;
+        Some(v1::CertificateStatus { name: secret.name.clone(), issuer: "secret".to_owned(), expires_at_unix_ms })
+    }
+}
+
+fn urls(settings: &GatewaySettings, route: &Route, rule: &Rule) -> Vec<String> {
+    let scheme = match route.scheme {
+        RouteScheme::Http => "http",
+        RouteScheme::Https | RouteScheme::Both => "https",
+        RouteScheme::Passthrough => "tls",
+    };
+    let (port, path) = (settings.port_suffix(scheme != "http"), rule.paths().first().copied().unwrap_or_default());
+    rule.claims().iter().map(|host| format!("{scheme}://{host}{port}{path}")).collect()
+}

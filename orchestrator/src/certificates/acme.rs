@@ -1,0 +1,223 @@
+//! One ACME order (RFC 8555), from wherever an earlier leader left it, and renewal hints (RFC 9773).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use instant_acme::{
+    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, NewAccount, NewOrder, Order,
+    OrderStatus, RetryPolicy,
+};
+use proto::id::BlobDigest;
+use proto::revision::Wall;
+use proto::route::{AcmeChallenge, AcmeSettings, ChallengeKind};
+use proto::spec::BlobKind;
+use rcgen::{CertificateParams, DistinguishedName};
+use tokio::time::{Instant, sleep};
+
+use super::https_client::HttpsClient;
+use super::{CertificateStore, Failure, dns_hook, x509};
+use crate::engine::certificates::{failure, renewal_time};
+use crate::engine::model::gateway::{AcmeOrder, GatewayChange, KeyAndChain, ManagedCertificate};
+
+const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.4).timeout(Duration::from_secs(180));
+/// One node that hangs must not stop all orders.
+const SPREAD_WITHIN: Duration = Duration::from_secs(15);
+
+pub(super) struct AcmeClient {
+    store: Arc<CertificateStore>,
+    settings: AcmeSettings,
+    /// Concurrent orders must not make an account each.
+    account: tokio::sync::Mutex<Option<Account>>,
+}
+
+impl AcmeClient {
+    pub(super) fn new(store: Arc<CertificateStore>, settings: AcmeSettings) -> AcmeClient {
+        AcmeClient { store, settings, account: Default::default() }
+    }
+
+    /// Stores the certificate, or why there is none.
+    pub(super) async fn order(self: Arc<Self>, name: String) {
+        let Err(error) = Box::pin(self.obtain(&name)).await else { return };
+        tracing::warn!(name, %error, "ordering a certificate failed");
+        // An order that was only interrupted may have been issued, and is worth continuing.
+        let is_interrupted = matches!(error.downcast_ref(), Some(Error::Other(_)));
+        let message = error.to_string().replace("API error: ", "");
+        let noted = self.store.update(&name, |current| {
+            current.order.take_if(|_| !is_interrupted || current.failure.is_some());
+            current.failure = Some(failure(current.failure.as_ref(), &message, self.store.clock.wall()));
+        });
+        let mut stored = noted.await;
+        if message.contains("accountDoesNotExist") {
+            stored = stored.and(self.set_account(None).await);
+        }
+        // The directory may have changed.
+        *self.account.lock().await = None;
+        if stored.is_err() {
+            // State has no pause for it, so the job itself must last.
+            sleep(Duration::from_secs(60)).await;
+        }
+    }
+
+    async fn obtain(&self, name: &str) -> Result<(), Failure> {
+        let kind = if name.starts_with('*') { ChallengeKind::Dns } else { self.settings.challenge };
+        if kind == ChallengeKind::Dns {
+            dns_hook::check(&self.store.data_dir)?;
+        }
+        let (mut order, key) = self.begin_or_continue(name).await?;
+        if order.state().status == OrderStatus::Pending {
+            let mut record = None;
+            let proven = self.prove(name, kind, &mut order, &mut record).await;
+            if let Some(value) = record
+                && let Err(error) = dns_hook::run(&self.store.data_dir, "cleanup", name, &value).await
+            {
+                tracing::warn!(name, %error, "a TXT record was left behind");
+            }
+            proven?;
+        }
+        if order.state().status == OrderStatus::Ready {
+            let mut params = CertificateParams::new([name.to_owned()])?;
+            params.distinguished_name = DistinguishedName::new();
+            let request = params.serialize_request(&self.store.key(&key)?)?;
+            order.finalize_csr(request.der()).await?;
+        }
+        let (pem, now) = (order.poll_certificate(&POLLING).await?, self.store.clock.wall());
+        let expires_at = x509::expiry(pem.as_bytes()).filter(|at| *at > now);
+        let expires_at =
+            expires_at.ok_or("the new certificate is unreadable or has expired; check the leader's clock")?;
+        let content = KeyAndChain { key, chain: self.store.put_blob(BlobKind::Config, pem).await? };
+        let (directory, renew_at) = (self.settings.directory.clone(), renewal_time(now, expires_at));
+        self.store
+            .set(
+                name,
+                Some(ManagedCertificate { content, directory, expires_at, renew_at, order: None, failure: None }),
+            )
+            .await
+    }
+
+    async fn begin_or_continue(&self, name: &str) -> Result<(Order, BlobDigest), Failure> {
+        let (account, current) = (self.account().await?, self.store.get(name)?);
+        if let Some(AcmeOrder { url, key, .. }) = current.order {
+            tracing::info!(name, url, "continuing an order");
+            return Ok((account.order(url).await?, key));
+        }
+        let names = [Identifier::Dns(name.to_owned())];
+        // Naming the predecessor exempts an order from rate limits, but not every authority accepts it.
+        let replaced = x509::identifier(&self.store.blob(&current.content.chain)?);
+        let renewal = match replaced.filter(|_| current.directory == self.settings.directory) {
+            Some(replaced) => account.new_order(&NewOrder::new(&names).replaces(replaced)).await.ok(),
+            None => None,
+        };
+        let order = match renewal {
+            Some(order) => order,
+            None => account.new_order(&NewOrder::new(&names)).await?,
+        };
+        let key = self.store.new_key().await?;
+        let stored = AcmeOrder { url: order.url().to_owned(), key: key.clone(), challenge: None };
+        self.store.update(name, |current| current.order = Some(stored)).await?;
+        Ok((order, key))
+    }
+
+    /// Sets `record` to the TXT value that must be removed afterwards.
+    async fn prove(
+        &self,
+        name: &str,
+        kind: ChallengeKind,
+        order: &mut Order,
+        record: &mut Option<String>,
+    ) -> Result<(), Failure> {
+        let mut authorizations = order.authorizations();
+        let mut authorization = authorizations.next().await.ok_or("the order has no authorization")??;
+        if authorization.status == AuthorizationStatus::Pending {
+            let challenge = authorization.challenge(match kind {
+                ChallengeKind::Http => ChallengeType::Http01,
+                ChallengeKind::TlsAlpn => ChallengeType::TlsAlpn01,
+                ChallengeKind::Dns => ChallengeType::Dns01,
+            });
+            let mut challenge =
+                challenge.ok_or("the authority does not offer this challenge; set another `acme-challenge`")?;
+            let answer = challenge.key_authorization();
+            if kind == ChallengeKind::Dns {
+                dns_hook::run(&self.store.data_dir, "present", name, record.insert(answer.dns_value())).await?;
+            } else {
+                let (token, key_authorization) = (challenge.token.clone(), answer.as_str().to_owned());
+                self.spread(AcmeChallenge { host: name.to_owned(), token, key_authorization }).await?;
+            }
+            // If an earlier leader has said so already, the authority may object; the order's status decides.
+            if challenge.status == ChallengeStatus::Pending
+                && let Err(error) = challenge.set_ready().await
+                && !error.to_string().contains("malformed")
+            {
+                return Err(error.into());
+            }
+        }
+        match order.poll_ready(&POLLING).await {
+            Ok(OrderStatus::Ready) => Ok(()),
+            other => Err(objection(order).await.or(other.err()).unwrap_or(Error::Str("the order is invalid")).into()),
+        }
+    }
+
+    /// The authority may ask any node.
+    async fn spread(&self, challenge: AcmeChallenge) -> Result<(), Failure> {
+        let set = |current: &mut ManagedCertificate| {
+            current.order.iter_mut().for_each(|o| o.challenge = Some(challenge.clone()))
+        };
+        self.store.update(&challenge.host, set).await?;
+        let (deadline, nodes, mut first) = (Instant::now() + SPREAD_WITHIN, &self.store.dispatcher, None);
+        while Instant::now() < deadline && !first.is_some_and(|revision| nodes.all_have_loaded(revision)) {
+            sleep(Duration::from_millis(50)).await;
+            let table = nodes.table();
+            first = first.or(table.gateway.challenges.contains(&challenge).then_some(table.revision));
+        }
+        Ok(())
+    }
+
+    async fn account(&self) -> Result<Account, Failure> {
+        let mut known = self.account.lock().await;
+        if let Some(account) = &*known {
+            return Ok(account.clone());
+        }
+        let builder = Account::builder_with_http(Box::new(HttpsClient::trusting(self.settings.roots.as_deref())?));
+        if let Some(stored) = &self.store.state().gateway().acme_account {
+            let credentials = serde_json::from_slice(&self.store.blob(stored)?)?;
+            return Ok(known.insert(builder.from_credentials(credentials).await?).clone());
+        }
+        let contact = self.settings.email.as_ref().map(|email| format!("mailto:{email}"));
+        let contact = Vec::from_iter(contact.as_deref());
+        let new = NewAccount { contact: &contact, terms_of_service_agreed: true, only_return_existing: false };
+        let (account, credentials) =
+            builder.create(&new, self.settings.directory.clone().unwrap_or_default(), None).await?;
+        let stored = self.store.put_blob(BlobKind::Secret, serde_json::to_string(&credentials)?).await?;
+        self.set_account(Some(stored)).await?;
+        Ok(known.insert(account).clone())
+    }
+
+    async fn set_account(&self, credentials: Option<BlobDigest>) -> Result<(), Failure> {
+        let directory = self.settings.directory.clone().unwrap_or_default();
+        self.store.change(GatewayChange::SetAccount { directory, credentials }).await
+    }
+
+    /// Moves the renewal into the window that the authority suggests. Without a hint it stays where it is.
+    pub(super) async fn follow_hint(self: Arc<Self>, name: String) {
+        let followed = async {
+            let current = self.store.get(&name)?;
+            let id = x509::identifier(&self.store.blob(&current.content.chain)?).ok_or("it names no authority")?;
+            let window = self.account().await?.renewal_info(&id).await?.0.suggested_window;
+            let (start, end) = (x509::wall(window.start), x509::wall(window.end).min(current.expires_at));
+            if start >= end || (start..end).contains(&current.renew_at) {
+                return Ok(());
+            }
+            let renew_at = Wall(start.0 + getrandom::u64().unwrap_or(0) % (end.0 - start.0).div_ceil(2));
+            self.store.update(&name, |current| current.renew_at = renew_at).await
+        };
+        if let Err(error) = Box::pin(followed).await {
+            tracing::debug!(name, %error, "no renewal hint");
+        }
+    }
+}
+
+/// What the authority found wrong with the challenge.
+async fn objection(order: &mut Order) -> Option<Error> {
+    let mut authorizations = order.authorizations();
+    let mut authorization = authorizations.next().await?.ok()?;
+    authorization.refresh().await.ok()?.challenges.iter().find_map(|challenge| challenge.error.clone()).map(Error::Api)
+}

@@ -1,0 +1,32 @@
+//! Runs the user's program that sets TXT records for DNS-01, with the arguments of lego's `exec` provider.
+//!
+//! Its path is fixed, so that no call of the API can make a server run a program.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use super::Failure;
+
+const FILE: &str = "acme-dns-hook";
+const DONE_WITHIN: Duration = Duration::from_secs(600);
+
+pub(super) fn check(data_dir: &Path) -> Result<(), Failure> {
+    let path = data_dir.join(FILE);
+    let missing = || format!("wildcards and DNS-01 need the program {} on every server", path.display()).into();
+    path.is_file().then_some(()).ok_or_else(missing)
+}
+
+/// `verb` is `present` or `cleanup`. Its output may hold credentials, and goes only to the server's own log.
+pub(super) async fn run(data_dir: &Path, verb: &str, name: &str, value: &str) -> Result<(), Failure> {
+    let mut command = tokio::process::Command::new(data_dir.join(FILE));
+    command.args([verb, &format!("_acme-challenge.{}.", name.trim_start_matches("*.")), value]);
+    command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).kill_on_drop(true);
+    let why = match tokio::time::timeout(DONE_WITHIN, command.status()).await {
+        Ok(Ok(status)) if status.success() => return Ok(()),
+        Ok(Ok(status)) => format!("ended with {status}; its output is in the leader's log"),
+        Ok(Err(error)) => format!("cannot be run: {error}"),
+        Err(_) => format!("did not end within {DONE_WITHIN:?}"),
+    };
+    Err(format!("`{FILE} {verb}` {why}").into())
+}

@@ -1,0 +1,171 @@
+//! Routes and settings of the gateway, as ctl, servers and nodes share them. Known elsewhere as `proto::route`.
+//!
+//! A package of its own, so that the proxy builds without gRPC. Does no I/O.
+
+mod middleware;
+pub mod rule;
+mod settings;
+
+use serde::{Deserialize, Serialize};
+
+pub use middleware::*;
+use rule::Rule;
+pub use settings::*;
+
+pub const ROUTES_PER_SERVICE_MAX: usize = 100;
+pub const MIDDLEWARES_MAX: usize = 32;
+/// The name on the certificate that clients get when no other fits.
+pub const FALLBACK_CERTIFICATE: &str = "localhost";
+
+/// Which requests lead to a service, and what is done to them on the way.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Route {
+    pub name: String,
+    /// In the syntax of [`Rule`].
+    pub rule: String,
+    /// Of the routes that match, the highest wins.
+    pub priority: i64,
+    pub scheme: RouteScheme,
+    /// The container's port; 0 for a route that only redirects or is refused.
+    pub port: u16,
+    /// With port 0: use the lowest TCP port that the image exposes.
+    pub port_from_image: bool,
+    /// Speak HTTP/2 to the container. gRPC calls do so in any case.
+    pub h2c: bool,
+    /// Applied in this order.
+    pub middlewares: Vec<Middleware>,
+    /// The cookie that keeps a client with one task.
+    pub sticky_cookie: Option<String>,
+    /// How long a request may make no progress; `None` is the gateway's default.
+    pub idle_timeout_ms: Option<u64>,
+    /// The version of the PROXY header sent on passed-through connections; 0 sends none.
+    pub proxy_protocol: u32,
+    /// Secrets that together hold a certificate chain and its key as PEM. Empty: the cluster gets a certificate.
+    pub certificate: Vec<RouteSecret>,
+    /// Names to get certificates for, besides the rule's hosts.
+    pub domains: Vec<String>,
+    /// It was read from another proxy's labels, and is left to that proxy if the cluster runs one.
+    pub from_labels: bool,
+    /// Why its labels were not understood. It then answers 503, so that no wider route serves its requests unprotected.
+    pub refused: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RouteScheme {
+    /// Plain requests are redirected.
+    #[default]
+    Https,
+    Http,
+    Both,
+    /// TLS connections are passed on by their server name, without being decrypted.
+    Passthrough,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RouteSecret {
+    pub name: String,
+    pub digest: String,
+}
+
+/// What every node answers while an ACME authority checks a name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AcmeChallenge {
+    pub host: String,
+    pub token: String,
+    pub key_authorization: String,
+}
+
+impl RouteScheme {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            RouteScheme::Https => "https",
+            RouteScheme::Http => "http",
+            RouteScheme::Both => "both",
+            RouteScheme::Passthrough => "passthrough",
+        }
+    }
+
+    pub fn needs_certificate(self) -> bool {
+        matches!(self, RouteScheme::Https | RouteScheme::Both)
+    }
+}
+
+impl Route {
+    /// Checks everything that does not depend on other routes.
+    pub fn check(&self) -> Result<Rule, String> {
+        let rule: Rule = self.rule.parse()?;
+        self.middlewares.iter().try_for_each(Middleware::check)?;
+        self.domains.iter().try_for_each(|name| rule::host_name(name).map(drop))?;
+        let passes_through = self.scheme == RouteScheme::Passthrough;
+        let reads_http = self.middlewares.iter().any(|m| !matches!(m, Middleware::Allow(_))) || rule.reads_http();
+        let redirects =
+            self.middlewares.iter().any(|m| matches!(m, Middleware::Redirect(_) | Middleware::RedirectToHttps(_)));
+        let is_word = |text: &str| {
+            (1..=128).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
+        };
+        let faults = [
+            (!is_word(&self.name), "a route's name may hold only letters, digits, `-`, `_` and `.`"),
+            (!self.sticky_cookie.as_deref().is_none_or(is_word), "the name of the sticky cookie is not valid"),
+            (
+                self.port == 0 && !self.port_from_image && !redirects && self.refused.is_none(),
+                "the container's port is not known",
+            ),
+            (self.middlewares.len() > MIDDLEWARES_MAX, "it has too many middlewares"),
+            (self.idle_timeout_ms.is_some_and(|ms| ms < 1_000), "the idle timeout must be at least 1s"),
+            (self.proxy_protocol > 2, "the PROXY protocol has versions 1 and 2"),
+            (self.proxy_protocol > 0 && !passes_through, "only TLS passthrough can send a PROXY header"),
+            (
+                passes_through
+                    && (reads_http || self.h2c || self.sticky_cookie.is_some() || self.idle_timeout_ms.is_some()),
+                "TLS passthrough sees only the host and the client's address",
+            ),
+            (!self.certificate.is_empty() && !self.scheme.needs_certificate(), "this scheme uses no certificate"),
+        ];
+        faults.iter().find(|(applies, _)| *applies).map_or(Ok(rule), |(_, fault)| Err((*fault).to_owned()))
+    }
+
+    pub fn forward_auths(&self) -> impl Iterator<Item = &ForwardAuth> {
+        self.middlewares.iter().filter_map(|m| if let Middleware::ForwardAuth(auth) = m { Some(auth) } else { None })
+    }
+
+    /// See [`Rule::claims`].
+    pub fn claims(&self) -> Vec<String> {
+        self.rule.parse().map(|rule: Rule| rule.claims()).unwrap_or_default()
+    }
+
+    /// The names for which the cluster must get certificates.
+    pub fn certificate_names(&self) -> Vec<String> {
+        if !self.scheme.needs_certificate() || !self.certificate.is_empty() {
+            return Vec::new();
+        }
+        let names = self.claims().into_iter().chain(self.domains.iter().cloned());
+        names.map(|name| rule::host_name(&name).unwrap_or_else(|_| FALLBACK_CERTIFICATE.to_owned())).collect()
+    }
+
+    /// What nodes call its own certificate. Stays the same when the secret's content changes.
+    pub fn own_certificate(&self, project: &str) -> Option<String> {
+        self.certificate.first().map(|secret| format!("{project}/{}", secret.name))
+    }
+}
+
+/// `*.example.com` for `shop.example.com`.
+pub fn wildcard_of(host: &str) -> Option<String> {
+    host.split_once('.').map(|(_, parent)| format!("*.{parent}"))
+}
+
+/// Whether no public authority would certify the name.
+pub fn is_local_name(name: &str) -> bool {
+    !name.contains('.')
+        || name.parse::<std::net::IpAddr>().is_ok()
+        || [".localhost", ".local", ".internal", ".lan", ".home.arpa"].iter().any(|end| name.ends_with(end))
+}
+
+/// Whether the image is a proxy that configures itself from other containers' labels.
+pub fn is_label_proxy(image: &str) -> bool {
+    let name = image.rsplit('/').next().and_then(|last| last.split([':', '@']).next());
+    matches!(name, Some("traefik" | "caddy-docker-proxy" | "nginx-proxy" | "docker-gen"))
+}

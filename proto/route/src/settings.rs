@@ -1,0 +1,156 @@
+//! The gateway's settings for the whole cluster, as `ctl gateway settings` shows and changes them.
+
+use std::collections::BTreeMap;
+
+use http::Uri;
+use serde::{Deserialize, Serialize};
+
+use crate::middleware::{address_ranges, comma_list};
+
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
+const VALUE_MAX_BYTES: usize = 16 << 10;
+
+const SWITCH: &[(&str, bool)] = &[("on", true), ("off", false)];
+const LOGS: &[(&str, Option<AccessLogFormat>)] =
+    &[("off", None), ("json", Some(AccessLogFormat::Json)), ("common", Some(AccessLogFormat::Common))];
+const CHALLENGES: &[(&str, ChallengeKind)] =
+    &[("http-01", ChallengeKind::Http), ("tls-alpn-01", ChallengeKind::TlsAlpn), ("dns-01", ChallengeKind::Dns)];
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct GatewaySettings {
+    pub http_port: Option<u16>,
+    pub https_port: Option<u16>,
+    /// Serve the routes that come from other proxies' labels.
+    pub labels: bool,
+    pub access_log: Option<AccessLogFormat>,
+    /// Load balancers whose `X-Forwarded-*` or PROXY headers are believed.
+    pub trusted_proxies: Vec<String>,
+    /// Connections from trusted proxies begin with a PROXY header.
+    pub proxy_protocol: bool,
+    pub acme: AcmeSettings,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct AcmeSettings {
+    /// `None`: all certificates come from the local authority.
+    pub directory: Option<String>,
+    pub email: Option<String>,
+    pub challenge: ChallengeKind,
+    /// PEM roots that the directory's own certificate is checked against, instead of the host's.
+    pub roots: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AccessLogFormat {
+    Json,
+    Common,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChallengeKind {
+    #[default]
+    Http,
+    TlsAlpn,
+    Dns,
+}
+
+impl Default for GatewaySettings {
+    fn default() -> Self {
+        GatewaySettings {
+            http_port: Some(80),
+            https_port: Some(443),
+            labels: true,
+            access_log: None,
+            trusted_proxies: Vec::new(),
+            proxy_protocol: false,
+            acme: AcmeSettings::default(),
+        }
+    }
+}
+
+impl GatewaySettings {
+    /// Every setting by its name, in the form that `with` reads.
+    pub fn entries(&self) -> BTreeMap<String, String> {
+        let entries = [
+            ("http-port", self.http_port.map(|port| port.to_string())),
+            ("https-port", self.https_port.map(|port| port.to_string())),
+            ("labels", word(SWITCH, self.labels)),
+            ("access-log", word(LOGS, self.access_log)),
+            ("trusted-proxies", Some(self.trusted_proxies.join(",")).filter(|list| !list.is_empty())),
+            ("proxy-protocol", word(SWITCH, self.proxy_protocol)),
+            ("acme", self.acme.directory.clone()),
+            ("acme-email", self.acme.email.clone()),
+            ("acme-challenge", word(CHALLENGES, self.acme.challenge)),
+            ("acme-roots", self.acme.roots.clone()),
+        ];
+        entries.map(|(name, value)| (name.to_owned(), value.unwrap_or_else(|| "off".to_owned()))).into()
+    }
+
+    pub fn with(mut self, changes: &BTreeMap<String, String>) -> Result<GatewaySettings, String> {
+        for (name, value) in changes {
+            self.set(name, value).map_err(|why| format!("cannot set `{name:.40}`: {why}"))?;
+        }
+        if self.http_port.is_some() && self.http_port == self.https_port {
+            return Err("`http-port` and `https-port` must differ".to_owned());
+        }
+        if self.proxy_protocol && self.trusted_proxies.is_empty() {
+            return Err("`proxy-protocol` needs `trusted-proxies`: name the load balancer's addresses".to_owned());
+        }
+        Ok(self)
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let given = Some(value).filter(|value| *value != "off");
+        let port = || given.map(|v| v.parse().ok().filter(|port| *port > 0).ok_or("write a port, or off")).transpose();
+        let text = |is_valid: bool, form: &str| match given {
+            Some(_) if !is_valid => Err(format!("write {form}, or off")),
+            _ => Ok(given.map(str::to_owned)),
+        };
+        match (name, value) {
+            _ if value.len() > VALUE_MAX_BYTES => return Err(format!("it is longer than {VALUE_MAX_BYTES} bytes")),
+            ("http-port", _) => self.http_port = port()?,
+            ("https-port", _) => self.https_port = port()?,
+            ("labels", _) => self.labels = choice(SWITCH, value)?,
+            ("access-log", _) => self.access_log = choice(LOGS, value)?,
+            ("proxy-protocol", _) => self.proxy_protocol = choice(SWITCH, value)?,
+            ("trusted-proxies", _) => {
+                self.trusted_proxies = given.map(comma_list).unwrap_or_default();
+                address_ranges(&self.trusted_proxies)?;
+            }
+            ("acme", "letsencrypt") => self.acme.directory = Some(LETS_ENCRYPT.to_owned()),
+            ("acme", "letsencrypt-staging") => self.acme.directory = Some(LETS_ENCRYPT_STAGING.to_owned()),
+            ("acme", _) => {
+                let is_https = value.parse().is_ok_and(|url: Uri| url.scheme_str() == Some("https"));
+                self.acme.directory = text(is_https, "letsencrypt, letsencrypt-staging, a directory's https URL")?;
+            }
+            ("acme-email", _) => self.acme.email = text(value.contains('@'), "an email address")?,
+            ("acme-challenge", _) => self.acme.challenge = choice(CHALLENGES, value)?,
+            ("acme-roots", _) => {
+                let is_pem = value.contains("BEGIN CERTIFICATE") && !value.contains("PRIVATE KEY");
+                self.acme.roots = text(is_pem, "@FILE with PEM certificates and no key")?;
+            }
+            _ => return Err(format!("the settings are {}", Vec::from_iter(self.entries().into_keys()).join(", "))),
+        }
+        Ok(())
+    }
+
+    /// `:8443`, or nothing for the scheme's usual port.
+    pub fn port_suffix(&self, https: bool) -> String {
+        let (port, usual) = if https { (self.https_port, 443) } else { (self.http_port, 80) };
+        port.filter(|port| *port != usual).map(|port| format!(":{port}")).unwrap_or_default()
+    }
+}
+
+fn word<T: PartialEq>(choices: &[(&str, T)], value: T) -> Option<String> {
+    choices.iter().find(|choice| choice.1 == value).map(|choice| choice.0.to_owned())
+}
+
+fn choice<T: Copy>(choices: &[(&str, T)], word: &str) -> Result<T, String> {
+    let found = choices.iter().find(|choice| choice.0 == word).map(|choice| choice.1);
+    found.ok_or_else(|| format!("write {}", Vec::from_iter(choices.iter().map(|choice| choice.0)).join(" or ")))
+}
