@@ -1,6 +1,6 @@
 # One way to run things, the same for a person and for CI.
 .DEFAULT_GOAL := help
-.PHONY: help quickstart demo stacks hosts images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
+.PHONY: help quickstart demo stacks hosts chaos known-bugs images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -26,7 +26,7 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="engine scale fleet streams log doors writes restart replicas names network idle"
+bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network idle"
 	@packaging/bench $(PARTS)
 
 leftovers-before: ## note the state of this machine
@@ -43,9 +43,23 @@ clean-check: ## does the test suite leave the machine as it was?
 update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of which may fail; prints the figures
 	@packaging/update-load
 
+.PHONY: gateway gateway-bench
+gateway: ## the gateway's tests at full length: 1 000 000 requests, 20 updates, 10 000 000 fuzzed requests; needs root
+	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_CERTIFICATE_SECONDS=180 \
+	  packaging/test --profile long -E 'binary(docker_gateway)'
+	WHERRY_FUZZ=10000000 cargo test --profile fuzz --locked -p gateway fuzz
+
+gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those three and wrk
+	cargo build --release --locked -p gateway --example standalone
+	tests/gateway-bench $(or $(CARGO_TARGET_DIR),target)/release/examples/standalone
+
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
 	  packaging/test --profile long -E 'binary(docker_network)'
+
+.PHONY: api
+api: ## 100 000 requests made from the OpenAPI description, schemathesis, and a generated client; needs root
+	WHERRY_REQUESTS=100000 WHERRY_API_TOOLS=1 packaging/test --profile long -E 'binary(docker_api)'
 
 stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
@@ -61,6 +75,12 @@ rotation: ## certificates of a minute replaced for MINUTES (60) under calls of e
 
 failover: ## the leader of three servers is killed, paused and cut off, FAULTS=100 times in all, and more; needs root
 	@packaging/failover
+
+chaos: ## 1 000 000 checked operations and an hour of faults, then every loss of servers; resumes; needs root
+	@packaging/chaos
+
+known-bugs: ## put known bugs back, one at a time: a test must catch each; needs root
+	@tests/known-bugs/run
 
 power-cuts: ## servers lose their power CUTS=200 times under a writer, and are killed while they open; needs root and /dev/fuse
 	WHERRY_CUTS=$(or $(CUTS),200) cargo test --workspace --test power_cuts -- --nocapture

@@ -4,11 +4,13 @@
 
 mod access;
 mod dev;
+mod gateway;
 mod host;
 mod maintenance;
 mod manifest;
 mod options;
 mod query;
+mod recovery;
 mod service;
 mod task;
 
@@ -20,11 +22,13 @@ use crate::name::kind::NameKind;
 
 pub use access::*;
 pub use dev::*;
+pub use gateway::*;
 pub use host::*;
 pub use maintenance::*;
 pub use manifest::*;
 pub use options::*;
 pub use query::*;
+pub use recovery::*;
 pub use service::*;
 pub use task::*;
 
@@ -123,6 +127,8 @@ pub enum Command {
     Rebalance(RebalanceArgs),
     /// List, copy, give up and remove volumes
     Volume(VolumeArgs),
+    /// Set up HTTPS: certificates, ports, access log
+    Gateway(GatewayArgs),
     /// Choose which servers vote, or remove one
     Server(ServerArgs),
     /// Make, join or leave a cluster; change its settings or its key

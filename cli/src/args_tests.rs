@@ -3,61 +3,11 @@
 use super::args::*;
 use clap::{CommandFactory, Parser};
 
-/// Every command whose help is shown, with the words that lead to it.
-const SHOWN: &[&str] = &[
-    "",
-    "dev",
-    "dev down",
-    "apply",
-    "check",
-    "plan",
-    "get",
-    "ps",
-    "describe",
-    "why",
-    "events",
-    "logs",
-    "exec",
-    "attach",
-    "cp",
-    "port-forward",
-    "run",
-    "top",
-    "restart",
-    "stop",
-    "start",
-    "scale",
-    "delete",
-    "rollout",
-    "rollout status",
-    "rollout history",
-    "rollout undo",
-    "rollout pause",
-    "rollout resume",
-    "token",
-    "token create",
-    "token list",
-    "token revoke",
-    "operator",
-    "operator list",
-    "operator revoke",
-    "node",
-    "node label",
-    "node revoke",
-    "cluster",
-    "cluster init",
-    "cluster join",
-    "cluster rotate-key",
-    "context",
-    "context add",
-    "context use",
-    "context list",
-    "context remove",
-    "dns",
-    "dns lookup",
-    "completion",
-    "version",
-];
+/// The words that lead to `command` and to each command that is listed below it.
+fn listed(command: &clap::Command, words: &str) -> Vec<String> {
+    let below = command.get_subcommands().filter(|sub| !sub.is_hide_set());
+    below.flat_map(|sub| listed(sub, format!("{words} {}", sub.get_name()).trim())).chain([words.to_owned()]).collect()
+}
 
 fn help(words: &str) -> String {
     let line = std::iter::once("ctl").chain(words.split_whitespace()).chain(["--help"]);
@@ -77,7 +27,7 @@ fn the_command_line_is_consistent() {
 #[test]
 fn help_reads_as_it_should() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts/help");
-    for words in SHOWN {
+    for words in &listed(&Args::command(), "") {
         let name = if words.is_empty() { "ctl".to_owned() } else { words.replace(' ', "-") };
         let path = dir.join(format!("{name}.txt"));
         let got = help(words);
@@ -88,49 +38,6 @@ fn help_reads_as_it_should() {
         assert_eq!(got, want, "{}", path.display());
         assert!(got.lines().all(|line| line.chars().count() <= 80), "{name} is too wide");
     }
-}
-
-#[test]
-fn only_what_works_is_listed() {
-    let listed: Vec<String> =
-        Args::command().get_subcommands().filter(|c| !c.is_hide_set()).map(|c| c.get_name().to_owned()).collect();
-    let want = [
-        "dev",
-        "apply",
-        "check",
-        "config",
-        "plan",
-        "get",
-        "ps",
-        "describe",
-        "why",
-        "events",
-        "logs",
-        "exec",
-        "attach",
-        "cp",
-        "port-forward",
-        "run",
-        "top",
-        "restart",
-        "stop",
-        "start",
-        "scale",
-        "rollout",
-        "delete",
-        "token",
-        "operator",
-        "node",
-        "rebalance",
-        "volume",
-        "server",
-        "cluster",
-        "context",
-        "dns",
-        "completion",
-        "version",
-    ];
-    assert_eq!(listed, want);
 }
 
 #[test]

@@ -85,6 +85,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
 pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
     let ended = run(session, command).await;
     ended.unwrap_or_else(|failure| {
+        command::report::failure(&mut session.terminal, command, &failure);
         report(&mut session.terminal, &failure);
         failure.exit
     })
@@ -125,6 +126,11 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             OperatorCommand::Revoke(revoke) => command::operator::revoke(session, &revoke.name).await,
         },
         Command::Server(args) => match &args.command {
+            ServerCommand::Backup(backup) => Box::pin(command::backup::run(session, backup)).await,
+            ServerCommand::Restore(args) => {
+                Box::pin(command::restore::run(session, Some(&args.file), &args.recovery)).await
+            }
+            ServerCommand::Recover(args) => Box::pin(command::restore::run(session, None, &args.recovery)).await,
             ServerCommand::Promote(one) => command::server::promote(session, &one.server).await,
             ServerCommand::Remove(one) => command::server::remove(session, &one.server).await,
         },
@@ -136,12 +142,14 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             NodeCommand::Revoke(revoke) => command::node::revoke(session, &revoke.node).await,
             NodeCommand::Remove(remove) => command::node::remove(session, remove).await,
         },
+        Command::Gateway(args) => Box::pin(command::gateway::run(session, &args.command)).await,
         Command::Rebalance(args) => command::drain::rebalance(session, args).await,
         Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
         Command::Hosts(args) => match &args.command {
             ClusterCommand::Init(init) => Box::pin(command::cluster::init(session, init)).await,
             ClusterCommand::Join(join) => Box::pin(command::cluster::join(session, join)).await,
             ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
+            ClusterCommand::Adopt(adopt) => Box::pin(command::adopt::run(session, adopt)).await,
             ClusterCommand::Settings(settings) => command::cluster::settings(session, settings).await,
             ClusterCommand::RotateKey(rotate) => command::rotate_key::run(session, rotate).await,
         },

@@ -66,6 +66,7 @@ const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("job revert", &["ctl rollout undo SERVICE"]),
     ("node drain -enable", &["ctl node drain NODE"]),
     ("node drain -disable", &["ctl node activate NODE"]),
+    ("operator snapshot", &["ctl server backup FILE"]),
     ("operator raft", &["ctl get servers"]),
     ("config get-contexts", &["ctl context list"]),
     ("config current-context", &["ctl context list"]),

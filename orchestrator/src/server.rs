@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::{self, Gate, Refusals};
 use crate::api::{Api, ApiContext, ServerSelf};
 use crate::audit_log;
+use crate::certificates::CertificateStore;
 use crate::dispatcher::Dispatcher;
 use crate::engine::model::{Ranges, ServerInfo};
 use crate::engine::{Command, Outcome, STATE_VERSION};
@@ -28,7 +29,7 @@ use crate::pki::authority::AuthorityError;
 use crate::pki::certificates::{self, AuthorityWatch};
 use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
-use crate::raft::{Applied, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions};
+use crate::raft::{Applied, OfflineLog, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions};
 use crate::rotation;
 use crate::servers::{self, ServersDoor};
 use crate::switchboard::Switchboard;
@@ -79,6 +80,8 @@ pub struct Tcp {
     pub agents: u16,
     /// Lifetime of issued certificates.
     pub life: Duration,
+    /// Further DNS names and addresses for this server's certificate.
+    pub tls_names: Vec<String>,
 }
 
 /// Why a server did not start, or stopped.
@@ -92,6 +95,10 @@ pub enum ServerError {
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
     #[error("{path} answers already: another server runs; stop it, or choose another directory")]
     Running { path: PathBuf },
+    #[error("a restore of this server was interrupted; `wherry server recover` finishes it")]
+    Restoring,
+    #[error("{0}")]
+    Fenced(String),
     #[error(
         "{path} holds no cluster; start with --bootstrap to make one, or join one with --join HOST:PORT and a token"
     )]
@@ -130,6 +137,12 @@ pub struct RunningServer {
 /// up with the leader.
 pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     make_dir(&config.data_dir)?;
+    if OfflineLog::is_interrupted(&config.data_dir) {
+        return Err(ServerError::Restoring);
+    }
+    if let Some(cause) = servers::fenced(&config.data_dir) {
+        return Err(ServerError::Fenced(cause));
+    }
     let is_new = !config.data_dir.join("server-id").exists();
     let joined = joined(&config, is_new).await?;
     let sealer = Arc::new(Sealer::open(&config.seal_key, is_new && joined.is_none())?);
@@ -171,6 +184,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
                 raft: raft.clone(),
                 clock: clock.clone(),
                 life: tcp.life,
+                hosts: doors::hosts(tcp),
                 peers: peers.clone(),
             };
             let tls = own.tls(given, stop.clone()).await?;
@@ -181,6 +195,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let place = ServerSelf { dev: config.dev, reached: reached.clone() };
     let (stuck, trouble) = rotation::trouble();
     let forward = Forward::new(raft.leadership(), peers.clone());
+    let agreement = servers::Agreement::default();
     let rooms = doors::Rooms {
         api: Api::new(
             raft.clone(),
@@ -203,8 +218,15 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
             authority.clone(),
             clock.clone(),
         ),
-        servers: ServersDoor::new(raft.clone(), sealer.clone()),
+        servers: ServersDoor::new(raft.clone(), sealer.clone(), agreement.clone()),
         forward,
+    };
+    let store = CertificateStore {
+        raft: raft.clone(),
+        sealer: sealer.clone(),
+        clock: clock.clone(),
+        dispatcher: rooms.dispatcher.clone(),
+        data_dir: config.data_dir.clone(),
     };
     let (refusals, noted) = Refusals::new();
     let local = Gate::local(raft.state(), clock.clone(), refusals.clone());
@@ -212,7 +234,10 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
         leading,
         tokio::spawn(access::refusals::keep(noted, raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(audit_log::follow(raft.state(), stop.clone())),
+        tokio::spawn(crate::certificates::run(store, stop.clone())),
+        tokio::spawn(crate::image_ports::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
+        tokio::spawn(agreement.run(raft.clone(), peers.clone(), config.data_dir.clone(), stop.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),
         tokio::spawn(rotation::hold(raft.clone(), sealer.clone(), peers.clone(), stop.clone())),
         tokio::spawn(rotation::lead(raft.clone(), sealer.clone(), stuck, stop.clone())),

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use crate::gateway::GatewayTable;
 use crate::id::{NodeId, ServiceKey, ServiceName, Slot, TaskId};
 use crate::overlay::OverlayNode;
 use crate::ranges::Ranges;
@@ -40,6 +41,8 @@ pub struct EndpointTable {
     /// Every node of the cluster, lost ones too, in order of id.
     #[serde(default)]
     pub nodes: Arc<Vec<OverlayNode>>,
+    #[serde(default, skip_serializing_if = "GatewayTable::is_empty")]
+    pub gateway: Arc<GatewayTable>,
 }
 
 impl EndpointTable {

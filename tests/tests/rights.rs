@@ -81,6 +81,7 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
         }
         "Run" => v1::RunRequest { service, ..Default::default() }.encode_to_vec(),
         "GetContainer" => v1::GetContainerRequest { service }.encode_to_vec(),
+        "GetGateway" => v1::GetGatewayRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "GetUsage" => v1::GetUsageRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "GetPreviousLogs" => {
             let targets = vec![v1::LogTarget { project: project.into(), ..Default::default() }];
@@ -184,10 +185,14 @@ async fn site_pin(site: &Site) -> [u8; 32] {
 
 #[test]
 fn each_call_of_the_schemas_has_a_row() {
-    let schemas =
-        [proto::v1::DESCRIPTOR, tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET];
+    let schemas = [
+        proto::v1::DESCRIPTOR,
+        tonic_health::pb::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ];
     assert_eq!(orchestrator::access::rights::mismatches(&schemas), [""; 0]);
     // A schema without a row is noticed, and a row without a call.
-    let without = &schemas[..2];
+    let without = &schemas[..3];
     assert_eq!(orchestrator::access::rights::mismatches(without).len(), 1);
 }

@@ -1,7 +1,9 @@
 //! One module per command. Each takes the session and its arguments, and returns an exit code or a failure.
 
+pub mod adopt;
 pub mod apply;
 pub mod audit;
+pub mod backup;
 pub mod check;
 pub mod cluster;
 pub mod completion;
@@ -15,6 +17,7 @@ pub mod dns;
 pub mod drain;
 pub mod events;
 pub mod exec;
+pub mod gateway;
 pub mod get;
 pub mod leave;
 pub mod lifecycle;
@@ -25,8 +28,11 @@ pub mod plan;
 pub mod port_forward;
 mod previous_logs;
 pub mod readiness;
+pub mod report;
+pub mod restore;
 pub mod rollout;
 pub mod rotate_key;
+mod routes;
 pub mod run;
 pub mod scale;
 pub mod server;

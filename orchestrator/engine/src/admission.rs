@@ -4,6 +4,7 @@
 
 pub(crate) mod failover;
 pub mod labels;
+pub(crate) mod routes;
 pub(crate) mod service_addresses;
 
 use proto::endpoint::OPEN_NETWORK;
@@ -32,6 +33,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);
     ports(state, spec, &mut problems);
+    routes::admit(state, spec, &mut problems);
     problems.extend(service_addresses::choose(state, spec).err());
     problems
 }
@@ -68,9 +70,9 @@ fn admit_service(
             problems.push(problem(&at("volumes"), &message, "add it under the top level `volumes:`"));
         }
     }
-    for file in &service.container.files {
-        if state.blob(&file.digest).is_none() {
-            let message = format!("the content of `{}` has not been uploaded", file.name);
+    for (_, name, digest) in service.blobs() {
+        if state.blob(&digest).is_none() {
+            let message = format!("the content of `{name}` has not been uploaded");
             problems.push(problem(&at("files"), &message, "apply the file again; the content is sent with it"));
         }
     }
@@ -150,11 +152,13 @@ fn cycles(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
 /// Checks that each alias belongs to one service and is not another's name, so that DNS names are unambiguous.
 fn aliases(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
     let mut owners: BTreeMap<&str, &ServiceName> = BTreeMap::new();
+    let mut in_dns: BTreeMap<String, Vec<&ServiceName>> = BTreeMap::new();
+    spec.services.keys().for_each(|name| in_dns.entry(name.in_dns().to_string()).or_default().push(name));
     for (name, service) in &spec.services {
         for (network, aliases) in &service.aliases {
             let field = format!("services.{name}.networks.{network}.aliases");
             for alias in aliases {
-                if spec.services.keys().any(|other| other.in_dns() == alias.as_str() && other != name) {
+                if in_dns.get(alias).into_iter().flatten().any(|other| *other != name) {
                     let message = format!("alias `{alias}` is the name of another service");
                     problems.push(problem(&field, &message, "choose another alias"));
                 }

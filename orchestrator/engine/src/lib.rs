@@ -6,12 +6,15 @@
 //! `leader` (reconcile, next_deadline), `dispatcher` and `api` (derived views).
 
 pub mod admission;
+pub mod adoption;
 pub mod affected_nodes;
 pub mod assignment;
+pub mod certificates;
 pub mod command;
 pub mod endpoint;
 pub mod explain;
 pub mod failover;
+pub mod gateway;
 pub mod images;
 pub mod lease;
 pub mod model;

@@ -22,6 +22,13 @@ pub enum Caller {
         /// If set, the operator is restricted to this project.
         project: Option<ProjectName>,
     },
+    /// Somebody with a bearer token. Without a role it reads only the metrics.
+    Program {
+        token: u64,
+        name: OperatorName,
+        role: Option<OperatorRole>,
+        project: Option<ProjectName>,
+    },
     Nobody,
 }
 
@@ -44,6 +51,13 @@ pub fn removed(state: &State, node: NodeId) -> Status {
     status
 }
 
+/// The error for a server from before a restore. It makes that server stop for good.
+fn replaced(server: &Subject) -> Status {
+    let mut status = Status::unauthenticated(format!("{server} is from before the cluster was restored"));
+    status.metadata_mut().insert(proto::SERVER_REPLACED, MetadataValue::from_static("1"));
+    status
+}
+
 // === impl Caller ===
 
 impl Caller {
@@ -63,6 +77,9 @@ impl Caller {
             )));
         }
         if let Subject::Server(id) = subject {
+            if name.epoch < state.epoch() {
+                return Err(replaced(subject));
+            }
             return hears(state, *id, call).map(|()| Caller::Server(*id));
         }
         let known = state.identity(subject).ok_or_else(|| unknown(state, subject))?;
@@ -92,10 +109,19 @@ impl Caller {
         }
     }
 
+    pub fn role(&self) -> Option<OperatorRole> {
+        match self {
+            Caller::Operator { role, .. } => Some(*role),
+            Caller::Program { role, .. } => *role,
+            _ => None,
+        }
+    }
+
     /// The project the caller is restricted to, if any.
     pub fn project(&self) -> Option<&ProjectName> {
         match self {
             Caller::Operator { role: OperatorRole::Deployer | OperatorRole::Viewer, project, .. } => project.as_ref(),
+            Caller::Program { project, .. } => project.as_ref(),
             _ => None,
         }
     }
@@ -108,6 +134,7 @@ impl std::fmt::Display for Caller {
             Caller::Server(id) => write!(f, "server/{id}"),
             Caller::Agent(id) => write!(f, "agent/{id}"),
             Caller::Operator { name, .. } => write!(f, "operator/{name}"),
+            Caller::Program { name, .. } => write!(f, "program/{name}"),
             Caller::Nobody => f.write_str("a caller without a certificate"),
         }
     }

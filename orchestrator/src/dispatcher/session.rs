@@ -123,6 +123,7 @@ async fn greet(door: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<N
     if state.was_node_removed(node) {
         return Err(access::removed(&state, node));
     }
+    super::inventory::admit(&state, node, &theirs)?;
     if state.node(node).is_some_and(|known| *known.info == info) {
         return Ok(node);
     }
@@ -354,6 +355,7 @@ impl Session {
         if self.door.state.borrow().version() < NETWORK_CONDITIONS {
             conditions.disk_problem.clear();
             conditions.certificate_problem.clear();
+            conditions.gateway_problem.clear();
             conditions.network_problem.clear();
             conditions.network_repair.clear();
         }

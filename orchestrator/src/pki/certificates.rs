@@ -20,6 +20,9 @@ use crate::raft::{Clock, PeerIdentity, Peers, ProposeError, RaftHandle};
 /// Pause before a proposal that failed is made again.
 const AGAIN: Duration = Duration::from_millis(200);
 
+/// How often the wall clock is read while a renewal is awaited.
+const CLOCK_CHECK: Duration = Duration::from_secs(10);
+
 /// Provides the cluster's CA once this server has received and decrypted it.
 #[derive(Debug, Clone)]
 pub struct AuthorityWatch(watch::Receiver<Option<Arc<Authority>>>);
@@ -125,6 +128,8 @@ pub struct CertificateRenewal {
     pub raft: RaftHandle,
     pub clock: Arc<dyn Clock>,
     pub life: Duration,
+    /// The names and addresses under which clients reach this server.
+    pub hosts: Vec<String>,
     /// Outgoing connections to other servers, which also present the certificate.
     pub peers: Arc<Peers>,
 }
@@ -141,24 +146,28 @@ impl CertificateRenewal {
     ) -> Result<watch::Receiver<Arc<ServerConfig>>, AuthorityError> {
         let is_given = given.is_some();
         let first = match given {
-            Some(given) => given,
-            None => self.fresh().await?,
+            Some(given) => {
+                let config = server_config(&given)?;
+                self.peers.show(given)?;
+                config
+            }
+            None => self.renew().await?,
         };
-        let (sender, receiver) = watch::channel(Arc::new(self.shown(first)?));
+        let (sender, receiver) = watch::channel(Arc::new(first));
         tokio::spawn(async move {
             // Replace the certificate from enrolment as soon as possible: its expiry is not known here.
             let mut pause = if is_given { Duration::ZERO } else { renewal(self.life) };
             loop {
                 tokio::select! {
-                    () = tokio::time::sleep(pause) => {}
+                    () = sleep_by_wall_clock(&*self.clock, pause) => {}
                     () = stop.cancelled() => return,
                     () = sender.closed() => return,
                 }
                 let renewed = tokio::select! {
-                    renewed = self.fresh() => renewed,
+                    renewed = self.renew() => renewed,
                     () = stop.cancelled() => return,
                 };
-                match renewed.and_then(|identity| self.shown(identity)) {
+                match renewed {
                     Ok(config) => drop(sender.send_replace(Arc::new(config))),
                     Err(error) => tracing::error!(%error, "cannot renew this server's certificate"),
                 }
@@ -168,13 +177,14 @@ impl CertificateRenewal {
         Ok(receiver)
     }
 
-    fn shown(&self, identity: PeerIdentity) -> Result<ServerConfig, AuthorityError> {
-        let config = server_config(&identity)?;
-        self.peers.show(identity)?;
-        Ok(config)
+    /// Issues two certificates: Ed25519 for calling other servers, the only kind that the first release reads, and
+    /// P-256 for the listeners, which every TLS library accepts.
+    async fn renew(&self) -> Result<ServerConfig, AuthorityError> {
+        self.peers.show(self.certify(PrivateKey::generate()?, &[]).await?)?;
+        server_config(&self.certify(PrivateKey::generate_p256()?, &self.hosts).await?)
     }
 
-    async fn fresh(&self) -> Result<PeerIdentity, AuthorityError> {
+    async fn certify(&self, key: PrivateKey, hosts: &[String]) -> Result<PeerIdentity, AuthorityError> {
         let unknown = || AuthorityError::Tls("there is no cluster yet".to_owned());
         let authority = self.authority.wait().await.ok_or_else(unknown)?;
         let state = self.raft.state().borrow().clone();
@@ -182,11 +192,10 @@ impl CertificateRenewal {
         let now = self.clock.wall();
         let subject = Subject::Server(self.raft.id());
         let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
-        let key = PrivateKey::generate()?;
         Ok(PeerIdentity {
             cluster,
             authority: authority.certificate().to_vec(),
-            certificate: authority.issue(&name, &key.public(), now)?,
+            certificate: authority.issue_for_hosts(&name, hosts, &key.public(), now)?,
             key: Zeroizing::new(key.pkcs8().to_vec()),
         })
     }
@@ -202,4 +211,44 @@ pub fn ends(now: Wall, life: Duration) -> Wall {
 fn renewal(life: Duration) -> Duration {
     let random = getrandom::u32().unwrap_or(u32::MAX / 2);
     life.mul_f64(0.4 + 0.2 * f64::from(random) / f64::from(u32::MAX))
+}
+
+/// A certificate also ages while the host is suspended, when timers stand still. Ends early if the clock is set back,
+/// since the certificate may then not be valid yet.
+async fn sleep_by_wall_clock(clock: &dyn Clock, pause: Duration) {
+    let begun = clock.wall();
+    while let Some(passed) = clock.wall().0.checked_sub(begun.0).map(Duration::from_millis)
+        && passed < pause
+    {
+        tokio::time::sleep((pause - passed).min(CLOCK_CHECK)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use tokio::time::timeout;
+
+    impl Clock for AtomicU64 {
+        fn monotonic_ms(&self) -> u64 {
+            0
+        }
+
+        fn wall(&self) -> Wall {
+            Wall(self.load(Ordering::Relaxed))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_is_due_after_a_suspend_and_after_the_clock_is_set_back() {
+        const DAY_MS: u64 = 86_400_000;
+        for day in [116, 99] {
+            let clock = AtomicU64::new(100 * DAY_MS);
+            let mut due = std::pin::pin!(sleep_by_wall_clock(&clock, Duration::from_millis(15 * DAY_MS)));
+            assert!(timeout(2 * CLOCK_CHECK, &mut due).await.is_err());
+            clock.store(day * DAY_MS, Ordering::Relaxed);
+            assert!(timeout(2 * CLOCK_CHECK, due).await.is_ok(), "on day {day}");
+        }
+    }
 }

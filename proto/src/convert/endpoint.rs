@@ -71,6 +71,7 @@ impl From<&EndpointTable> for v1::EndpointTable {
             revision: t.revision.0,
             services,
             nodes: list_to(&t.nodes),
+            gateway: to_wire!(part & *t.gateway),
             ranges: to_wire!(message_if t.ranges),
         }
     }
@@ -88,13 +89,14 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             }
             services.insert(key, Arc::new(endpoints));
         }
-        let ranges = from_wire!(message_if "ranges", w.ranges);
+        let ranges = from_wire!(message_if "ranges", w.ranges)?;
         Ok(EndpointTable {
             epoch: Epoch(w.epoch),
             revision: Revision(w.revision),
             services,
             ranges,
             nodes: Arc::new(list_from("nodes", w.nodes)?),
+            gateway: Arc::new(or_default("gateway", w.gateway)?),
         })
     }
 }
@@ -106,6 +108,7 @@ impl From<&EndpointChanges> for v1::EndpointChanges {
             removed: list_to(&c.removed),
             removed_tasks: c.removed_tasks.iter().map(|task| task.0).collect(),
             removed_nodes: c.removed_nodes.iter().map(|node| node.0).collect(),
+            gateway_changed: c.gateway_changed,
         }
     }
 }
@@ -118,6 +121,7 @@ impl TryFrom<v1::EndpointChanges> for EndpointChanges {
             removed: list_from("removed", w.removed)?,
             removed_tasks: w.removed_tasks.into_iter().map(TaskId).collect(),
             removed_nodes: w.removed_nodes.into_iter().map(NodeId).collect(),
+            gateway_changed: w.gateway_changed,
         })
     }
 }

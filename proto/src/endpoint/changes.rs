@@ -16,6 +16,8 @@ pub struct EndpointChanges {
     /// Endpoints of the services in `changed` that are gone or replaced.
     pub removed_tasks: BTreeSet<TaskId>,
     pub removed_nodes: BTreeSet<NodeId>,
+    /// Otherwise the gateway's table is as before, and left out.
+    pub gateway_changed: bool,
 }
 
 impl EndpointTable {
@@ -31,15 +33,25 @@ impl EndpointTable {
             let endpoints = difference(before, &service.endpoints, |endpoint| endpoint.task, &mut removed_tasks);
             changed.services.insert(key.clone(), Arc::new(ServiceEndpoints { endpoints, ..(**service).clone() }));
         }
+        let gateway_changed = self.gateway != old.gateway;
+        if !gateway_changed {
+            changed.gateway = Arc::default();
+        }
         if self.nodes != old.nodes {
             changed.nodes = difference(&old.nodes, &self.nodes, |node| node.id, &mut removed_nodes).into();
         }
-        EndpointChanges { changed, removed, removed_tasks, removed_nodes }
+        EndpointChanges { changed, removed, removed_tasks, removed_nodes, gateway_changed }
     }
 
     /// Turns the table that the changes were taken against into the one they were taken from.
-    pub fn apply(&mut self, EndpointChanges { changed, removed, removed_tasks, removed_nodes }: EndpointChanges) {
-        let EndpointTable { mut services, mut nodes, .. } = std::mem::replace(self, changed);
+    pub fn apply(
+        &mut self,
+        EndpointChanges { changed, removed, removed_tasks, removed_nodes, gateway_changed }: EndpointChanges,
+    ) {
+        let EndpointTable { mut services, mut nodes, gateway, .. } = std::mem::replace(self, changed);
+        if !gateway_changed {
+            self.gateway = gateway;
+        }
         for (key, mut service) in std::mem::take(&mut self.services) {
             let before = services.get(&key).into_iter().flat_map(|service| &service.endpoints);
             let kept = before.filter(|endpoint| !removed_tasks.contains(&endpoint.task));

@@ -28,7 +28,8 @@ pub fn run(report: &Report) -> anyhow::Result<()> {
     pin_thread(1)?;
     let laptop = Laptop::beside_two_hosts();
     let hosts = &laptop.cluster.hosts;
-    let pids = [hosts[0].process("server"), hosts[1].process("agent")].map(|pid| pid.as_raw_pid().cast_unsigned());
+    let pids =
+        [hosts[0].process("orchestrator"), hosts[1].process("agent")].map(|pid| pid.as_raw_pid().cast_unsigned());
     hosts[1].engine.resize(3_000);
     laptop.apply(&[far("web", "exec busybox httpd -f -h /", "user: '0'")]);
     laptop.ok(&format!("truncate -s 1G big; ip link set lo up; taskset -apc 0 {}", pids[0]));

@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use tests::bench::report::Report;
-use tests::bench::{doors, engine, fleet, idle, log, names, network, replicas, restart, scale, streams, writes};
+use tests::bench::{api, doors, engine, fleet, idle, log, names, network, replicas, restart, scale, streams, writes};
 
 /// What loads a server shares its processors, and is to cost little.
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
-    "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network", "idle",
+    "api", "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network",
+    "idle",
 ];
-const USAGE: &str = "bench [PART...] [--idle-minutes N], PART one of engine scale fleet streams log doors writes restart replicas names network idle; all without one";
 
 fn main() -> ExitCode {
     // The other processes of the part `doors`.
@@ -39,12 +39,15 @@ fn main() -> ExitCode {
     let (parts, minutes) = match parse(std::env::args().skip(1)) {
         Ok(asked) => asked,
         Err(problem) => {
-            eprintln!("bench: {problem}\nusage: {USAGE}");
+            eprintln!(
+                "bench: {problem}\nusage: bench [PART...] [--idle-minutes N]; all parts without one: {}",
+                PARTS.join(" ")
+            );
             return ExitCode::from(2);
         }
     };
-    // `doors` compares the program with itself, and most of `network` is the kernel's work: a debug build tells something.
-    let is_ratio = parts.iter().all(|part| part == "doors" || part == "network");
+    // `api` and `doors` compare the program with itself, and `network` is mostly the kernel: a debug build tells something.
+    let is_ratio = parts.iter().all(|part| part == "api" || part == "doors" || part == "network");
     if cfg!(debug_assertions) && is_ratio {
         println!("built without optimisation");
     } else if cfg!(debug_assertions) {
@@ -85,6 +88,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<(Vec<String>, u64), 
 
 fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> {
     match part {
+        "api" => return api::run(report),
         "engine" => engine::run(report),
         "scale" => return scale::run(report),
         "fleet" => return fleet::run(report),

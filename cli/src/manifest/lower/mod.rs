@@ -25,7 +25,9 @@ mod networks;
 mod placement;
 pub mod ports;
 mod pre_start;
+mod proxy_labels;
 mod restart;
+mod routes;
 mod service;
 mod update;
 mod values;
@@ -39,6 +41,7 @@ use proto::build::BuildSpec;
 use proto::id::{ProjectName, ServiceName};
 use proto::limits::SERVICES_PER_PROJECT_MAX;
 use proto::spec::{BlobKind, ProjectSpec};
+use proto::syntax::is_docker_name;
 
 use super::Blob;
 use super::tree::{Mark, Node, Value, shorten};
@@ -109,6 +112,7 @@ fn lower_sections(
             Vec::new()
         }
     };
+    proxy_labels::add_routes(cx, &mut services, sections.services.as_ref());
     volumes_from::apply(cx, &mut services);
     pre_start::add(cx, &mut services);
     across::check(cx, &mut services);
@@ -168,10 +172,4 @@ fn check_key(cx: &mut Context<'_>, what: &str, name: &str, at: Mark) -> bool {
         cx.problem(at, message, "");
     }
     is_good
-}
-
-/// Whether Docker accepts `name` for a container or volume.
-fn is_docker_name(name: &str) -> bool {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    name.len() <= 128 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(allowed)
 }

@@ -22,6 +22,9 @@ const LINES_MAX: usize = 20;
 /// A node's status and reason.
 pub fn judge(state: &State, node: &Node, wall: Wall) -> Judgement<NodeState> {
     let (id, conditions) = (node.info.id, &node.conditions);
+    if state.recovery().is_some_and(|recovery| recovery.holds(id) && recovery.reported.contains(&id)) {
+        return word(NodeState::Down, "its containers run on; it waits for `ctl cluster adopt`");
+    }
     if let Reachability::Down { since_wall, .. } = node.reachability {
         let more = match node.brake {
             _ if state.is_node_revoked(id) => "; it is revoked: join it again with a fresh token".to_owned(),
@@ -74,6 +77,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let mut detail = running(state, &tasks);
     detail.extend(conditions(node));
     detail.extend(Some(node.conditions.certificate_problem.clone()).filter(|p| !p.is_empty()));
+    detail.extend(node.conditions.gateway_problem.lines().map(|problem| format!("gateway: {problem}")));
     detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));
     let next = match port_problem_of(node) {

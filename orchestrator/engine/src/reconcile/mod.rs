@@ -42,6 +42,9 @@ pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
 /// The same plan, at the cost of the nodes and of the services that are not settled.
 pub fn reconcile_listed(work: &Worklist, leases: &Leases, now: Time) -> Plan {
     let mut draft = Draft::new(work, now);
+    if work.state.is_paused() {
+        return draft.finish();
+    }
     liveness::pass(&mut draft, leases, now);
     fence::pass(&mut draft);
     volumes::pass(&mut draft);

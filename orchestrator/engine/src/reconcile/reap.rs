@@ -2,8 +2,8 @@
 
 use proto::id::BlobDigest;
 use proto::revision::Time;
-use proto::spec::FileMount;
-use std::collections::BTreeMap;
+use proto::spec::ServiceSpec;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::draft::Draft;
@@ -16,7 +16,7 @@ use crate::state::State;
 /// How long an unreferenced blob is kept, because an apply uploads it before the spec that references it.
 pub const BLOB_KEPT_MS: u64 = 3_600_000;
 
-/// How often tasks, releases and rollouts mount each blob.
+/// How often tasks, releases and rollouts refer to each blob.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BlobReferences(BTreeMap<BlobDigest, isize>);
 
@@ -31,8 +31,16 @@ pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
 }
 
 fn expiries(work: &Worklist) -> impl Iterator<Item = (&BlobDigest, Time)> {
-    let unreferenced = work.state.blobs().filter(|blob| !work.blob_references.0.contains_key(&blob.digest));
+    let of_gateway: BTreeSet<&BlobDigest> = work.state.gateway().blobs().collect();
+    let unreferenced = work
+        .state
+        .blobs()
+        .filter(move |blob| !of_gateway.contains(&blob.digest) && !work.blob_references.0.contains_key(&blob.digest));
     unreferenced.map(|blob| (&blob.digest, blob.put_at.after_ms(BLOB_KEPT_MS)))
+}
+
+fn digests(spec: &ServiceSpec) -> impl Iterator<Item = BlobDigest> {
+    spec.blobs().map(|(_, _, digest)| digest)
 }
 
 impl BlobReferences {
@@ -43,26 +51,28 @@ impl BlobReferences {
     }
 
     pub(super) fn advance(&mut self, before: &State, after: &State) {
-        self.recount(State::tasks_moved(before, after), |task: &Task| &task.container.files);
+        self.recount(State::tasks_moved(before, after), |task: &Task| {
+            task.container.files.iter().map(|file| file.digest.clone())
+        });
         self.recount(State::projects_moved(before, after), |project: &Project| {
-            project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(|s| &s.container.files)
+            project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(digests)
         });
         self.recount(State::services_moved(before, after), |service: &Service| {
-            service.rollout.iter().flat_map(|rollout| &rollout.from).flat_map(|from| &from.spec.container.files)
+            service.rollout.iter().flat_map(|rollout| &rollout.from).flat_map(|from| digests(&from.spec))
         });
     }
 
-    fn recount<'a, T: 'a, Files: IntoIterator<Item = &'a FileMount>>(
+    fn recount<'a, T: 'a, Digests: Iterator<Item = BlobDigest>>(
         &mut self,
         changed: impl Iterator<Item = [Option<&'a Arc<T>>; 2]>,
-        files: impl Fn(&'a T) -> Files,
+        digests: impl Fn(&'a T) -> Digests,
     ) {
         for (object, step) in changed.flat_map(|[old, new]| [(new, 1), (old, -1)]) {
-            for file in object.into_iter().flat_map(|object| files(object)) {
-                let count = self.0.entry(file.digest.clone()).or_default();
+            for digest in object.into_iter().flat_map(|object| digests(object)) {
+                let count = self.0.entry(digest.clone()).or_default();
                 *count += step;
                 if *count == 0 {
-                    self.0.remove(&file.digest);
+                    self.0.remove(&digest);
                 }
             }
         }

@@ -7,7 +7,9 @@ pub(crate) mod addresses;
 pub mod apply;
 mod audit;
 mod clients;
+mod hash;
 pub mod invariant;
+mod requests;
 mod sealing;
 mod stored;
 pub(crate) mod versions;
@@ -22,16 +24,17 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::model::gateway::GatewayState;
 use super::model::{
-    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
-    Usage, Volume, VolumeKey,
+    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
+    Token, Usage, Volume, VolumeKey,
 };
 use super::outcome::Outcome;
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 pub use versions::{
-    FAILOVER, FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, PRESENT_WALL, SLOT_VOLUMES, STATE_VERSION,
-    WIREGUARD,
+    FAILOVER, FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL, SLOT_VOLUMES,
+    STATE_VERSION, WIREGUARD,
 };
 use versions::{FIRST_VERSION, KILLS, RESERVATIONS, SLOW_STARTS};
 
@@ -69,7 +72,9 @@ pub struct State {
     removed_servers: Vector<ServerId>,
     /// Nodes that were removed and did not join again, oldest first.
     removed_nodes: Vector<NodeId>,
+    recovery: Option<Arc<Recovery>>,
     sealing: Arc<Sealing>,
+    gateway: Arc<GatewayState>,
     settings: ClusterSettings,
     // Indexes, derived from the tables above.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
@@ -110,7 +115,9 @@ impl State {
             servers: OrdMap::new(),
             removed_servers: Vector::new(),
             removed_nodes: Vector::new(),
+            recovery: None,
             sealing: Arc::default(),
+            gateway: Arc::default(),
             settings: ClusterSettings::default(),
             by_service: OrdMap::new(),
             by_node: OrdMap::new(),
@@ -131,11 +138,24 @@ impl State {
     pub fn ranges(&self) -> Option<Ranges> {
         self.ranges
     }
+    pub fn gateway(&self) -> &Arc<GatewayState> {
+        &self.gateway
+    }
     pub fn settings(&self) -> ClusterSettings {
         self.settings
     }
 
-    /// Count of restores.
+    /// `None` if this State was never restored.
+    pub fn recovery(&self) -> Option<&Recovery> {
+        self.recovery.as_deref()
+    }
+
+    /// Whether it was restored and waits for adoption.
+    pub fn is_paused(&self) -> bool {
+        self.recovery().is_some_and(Recovery::is_paused)
+    }
+
+    /// Raised by each restore.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
@@ -319,6 +339,7 @@ impl State {
     pub fn knows_the_same_as(&self, other: &State) -> bool {
         (self.cluster, self.epoch) == (other.cluster, other.epoch)
             && self.identities.ptr_eq(&other.identities)
+            && self.tokens.ptr_eq(&other.tokens)
             && self.servers.ptr_eq(&other.servers)
             && self.removed_servers == other.removed_servers
             && self.removed_nodes == other.removed_nodes

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
+use crate::model::gateway::GatewayState;
 use crate::model::{
-    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Sealing, Server, Service, Task, Token,
-    Usage, Volume, VolumeKey, is_default,
+    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
+    Token, Usage, Volume, VolumeKey, is_default,
 };
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -57,8 +58,12 @@ pub(super) struct StoredState {
     // Since version 10.
     #[serde(default, skip_serializing_if = "Vector::is_empty")]
     removed_nodes: Vector<NodeId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovery: Option<Arc<Recovery>>,
     #[serde(default, skip_serializing_if = "is_default")]
     settings: ClusterSettings,
+    #[serde(default, skip_serializing_if = "is_default")]
+    gateway: Arc<GatewayState>,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -91,10 +96,12 @@ impl From<State> for StoredState {
             tokens: s.tokens,
             identities: s.identities,
             pardoned: s.pardoned,
+            recovery: s.recovery,
             audit: s.audit,
             servers: s.servers,
             removed_servers: s.removed_servers,
             sealing: s.sealing,
+            gateway: s.gateway,
             settings: s.settings,
             removed_nodes: s.removed_nodes,
         }
@@ -138,10 +145,12 @@ impl From<StoredState> for State {
             tokens: s.tokens,
             identities: s.identities,
             pardoned: s.pardoned,
+            recovery: s.recovery,
             audit: s.audit,
             servers: s.servers,
             removed_servers: s.removed_servers,
             sealing: s.sealing,
+            gateway: s.gateway,
             settings: s.settings,
             removed_nodes: s.removed_nodes,
             by_service,

@@ -14,6 +14,8 @@ pub(crate) const HOST_PATHS: u32 = 10;
 pub const NODE_REMOVAL: u32 = 10;
 /// Drains, rebalancing, the brake, fences, and the settings of the cluster.
 pub const FAILOVER: u32 = 10;
+/// Restores, adoption, and the comparison of State between servers.
+pub(crate) const RECOVERY: u32 = 10;
 /// Wall time follows the leader's current clock instead of the highest time seen so far.
 pub const PRESENT_WALL: u32 = 10;
 /// A failing health check does not fail a never-ready task before its start deadline.
@@ -30,6 +32,12 @@ pub(crate) const RESERVATIONS: u32 = 10;
 pub(crate) const LIFECYCLE: u32 = 10;
 /// Programs have tokens.
 pub(crate) const PROGRAM_TOKENS: u32 = 10;
+/// Request ids belong to their caller, carry no time, and are compared with the request's content.
+pub(crate) const REQUESTS_BY_CALLER: u32 = 10;
+/// Every server reads operator certificates with a P-256 key.
+pub const P256_KEYS: u32 = 10;
+/// The gateway has settings and certificates.
+pub(crate) const GATEWAY: u32 = 10;
 /// Releases pin their images.
 pub const IMAGES: u32 = 10;
 /// The version that gives a node a suffix if its name is taken.

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use crate::command::{Command, Enrolling, Steer, VolumeAction};
-use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant};
+use crate::model::gateway::GatewayChange;
+use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant, RecoveryStep};
 use crate::outcome::{Outcome, Rejection};
 
 /// The fields of an audit record that come from the command.
@@ -108,7 +109,10 @@ fn what(command: &Command) -> Option<What> {
             let detail = match &token.grant {
                 Grant::Agent => "agent".to_owned(),
                 Grant::Node(node) => format!("agent of node {node}"),
-                Grant::Program { name } => format!("program {name}"),
+                Grant::Program { name, role, project } => {
+                    let of = project.as_ref().map(|project| format!(" of {project}")).unwrap_or_default();
+                    format!("program {name}{}{of}", role.map(|role| format!(", {}", role.as_str())).unwrap_or_default())
+                }
                 Grant::Server => "server".to_owned(),
                 Grant::Operator { role, project, name } => match project {
                     Some(project) => format!("operator {name}, {} of {project}", role.as_str()),
@@ -140,6 +144,13 @@ fn what(command: &Command) -> Option<What> {
         }
         Command::Rebalance { moves } => about("Rebalance", "", "cluster".to_owned(), format!("{} tasks", moves.len())),
         Command::ConfirmLost { node } => about("ConfirmLost", "", format!("node/{node}"), String::new()),
+        Command::ChangeGateway { change: GatewayChange::Configure(changes) } => {
+            let given = changes
+                .iter()
+                .take(16)
+                .map(|(name, value)| format!("{name:.20}={:.80}", value.lines().next().unwrap_or_default()));
+            about("ConfigureGateway", "", "gateway".to_owned(), Vec::from_iter(given).join(", "))
+        }
         Command::ConfigureCluster { lost_after_ms, auto_rebalance } => {
             let given = [
                 lost_after_ms.map(|ms| format!("lost-after {}", crate::words::span(ms))),
@@ -167,8 +178,18 @@ fn what(command: &Command) -> Option<What> {
                 format!("on node {}: {action}", volume.node),
             )
         }
+        Command::Recover { step } => {
+            let call = match step {
+                RecoveryStep::Restore { .. } => "Restore",
+                RecoveryStep::Adopt { .. } => "Adopt",
+                RecoveryStep::ReportTask { .. } | RecoveryStep::ReportNode(_) => return None,
+            };
+            about(call, "", "cluster".to_owned(), String::new())
+        }
         Command::RenewLeases { .. }
+        | Command::NoteMismatch { .. }
         | Command::NoteLeader { .. }
+        | Command::ChangeGateway { .. }
         | Command::UseNewKey { .. }
         | Command::Reseal { .. }
         | Command::FinishKeyRotation { .. }

@@ -5,6 +5,7 @@
 mod audit;
 mod conditions;
 mod failover;
+mod gateway;
 mod identity;
 #[cfg(test)]
 mod identity_tests;
@@ -20,6 +21,7 @@ mod node_tests;
 mod one_off;
 mod plan;
 mod project;
+mod recovery;
 mod rollout;
 mod rollout_start;
 mod sealing;
@@ -31,7 +33,8 @@ mod volume;
 #[cfg(test)]
 mod world;
 
-use super::clients::RequestLookup;
+use super::requests::Request;
+use super::versions::REQUESTS_BY_CALLER;
 use super::{PRESENT_WALL, STATE_VERSION, State, done};
 use crate::command::{Command, Stamped};
 use crate::model::{Blob, Content};
@@ -42,13 +45,10 @@ use std::sync::Arc;
 pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     // Older State versions used the highest wall time seen so far instead of the leader's current one.
     let now = (state.version >= PRESENT_WALL).then_some(stamped.wall);
-    if let Some(request) = stamped.request {
-        match state.clients.recall(request, now) {
-            RequestLookup::New => {}
-            RequestLookup::Known(outcome) => return *outcome,
-            RequestLookup::Forgotten => return Outcome::Rejected(Rejection::Forgotten),
-            RequestLookup::Ahead(seconds) => return Outcome::Rejected(Rejection::FromFuture { seconds }),
-        }
+    let request = stamped.request.map(|id| Request::new(id, stamped));
+    let by_caller = state.version >= REQUESTS_BY_CALLER;
+    if let Some(outcome) = request.and_then(|request| state.clients.recall(request, by_caller)) {
+        return outcome;
     }
     state.clock = state.clock.max(stamped.at);
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
@@ -57,8 +57,8 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     if let Some(by) = &stamped.by {
         audit::record(state, by, &stamped.command, &outcome);
     }
-    if let Some(request) = stamped.request {
-        state.clients.remember(request, &outcome, now);
+    if let Some(request) = request {
+        state.clients.remember(request, &outcome, by_caller);
     }
     #[cfg(debug_assertions)]
     {
@@ -75,6 +75,9 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
     // `version()` walks the whole command, so skip it when State is already at the newest version.
     if state.version < STATE_VERSION && command.version() > state.version {
         return Outcome::Rejected(Rejection::TooNew { needed: command.version(), present: state.version });
+    }
+    if let Some(refusal) = recovery::refuse_while_paused(state, command) {
+        return refusal;
     }
     match command {
         Command::Bootstrap { cluster, ranges } => {
@@ -135,7 +138,10 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::ConfigureCluster { lost_after_ms, auto_rebalance } => {
             failover::configure(state, *lost_after_ms, *auto_rebalance)
         }
+        Command::ChangeGateway { change } => gateway::change(state, change),
         Command::RenewLeases { node } => failover::renew_leases(state, *node),
+        Command::Recover { step } => recovery::step(state, step),
+        Command::NoteMismatch { id, index } => server::note_mismatch(state, *id, *index),
         Command::NoteLeader { id } => failover::note_leader(state, *id),
         Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),
     }
