@@ -487,6 +487,7 @@ impl<'a> Connection<'a> {
     fn take_table(&mut self, table: Result<EndpointTable, proto::convert::ConvertError>) {
         self.table =
             table.inspect_err(|error| tracing::error!(%error, "rejected endpoints that cannot be decoded")).ok();
+        self.pace.got_table();
         let Some(table) = self.table.clone() else { return };
         self.session.endpoints.send_if_modified(|now| {
             let newer = may_replace(&table, now) && **now != table;

@@ -209,7 +209,8 @@ impl Client {
         let request = v1::GetSnapshotRequest { project: project.to_owned(), events };
         let call = async |mut c: ControlClient<Channel>, r| c.get_snapshot(r).await;
         let snapshot = match self.read("reading the cluster's state", request, call).await {
-            Err(error @ CallError::Deadline { .. }) => {
+            // Without a leader, the last attempt either times out or is refused just before.
+            Err(error @ (CallError::Deadline { .. } | CallError::Unreachable { .. })) => {
                 return Err(Box::pin(self.missing_servers()).await.unwrap_or(error));
             }
             answer => answer?,

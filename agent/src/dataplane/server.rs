@@ -98,7 +98,8 @@ impl Rules {
         }
         match outcome {
             Ok(Some(done)) => self.loaded(plan, &done),
-            Ok(None) => {}
+            // The last attempt may have failed because the bridge was going. Only a new task brings it back.
+            Ok(None) => self.status.failure.clear(),
             Err(error) => {
                 let failure = kernel::advice(&error);
                 if failure != self.status.failure {

@@ -17,6 +17,7 @@ const FAIL_OVER_AFTER_MS: u64 = 1_500;
 #[derive(Debug, Clone)]
 pub struct Pace {
     heard: Time,
+    has_table: bool,
     batch_at: Time,
     sent_at: Option<Time>,
 }
@@ -36,7 +37,7 @@ pub enum Beat {
 
 impl Pace {
     pub fn new(now: Time) -> Pace {
-        Pace { heard: now, batch_at: now, sent_at: None }
+        Pace { heard: now, has_table: false, batch_at: now, sent_at: None }
     }
 
     /// Records that a message arrived from the server.
@@ -56,10 +57,15 @@ impl Pace {
         Beat::Go
     }
 
-    /// Whether to try another server, if there is one. Not before the second heartbeat was answered: the first
-    /// messages of a connection are large.
+    /// Records that the endpoint table has arrived.
+    pub fn got_table(&mut self) {
+        self.has_table = true;
+    }
+
+    /// Whether to try another server, if there is one. Not while the first messages of a connection, which are large,
+    /// may still be on their way.
     pub fn should_fail_over(&self, now: Time) -> bool {
-        self.heard.0 >= proto::limits::HEARTBEAT_MS && now.since_ms(self.heard) > FAIL_OVER_AFTER_MS
+        (self.has_table || self.heard.0 >= proto::limits::HEARTBEAT_MS) && now.since_ms(self.heard) > FAIL_OVER_AFTER_MS
     }
 
     /// When the next batch may be sent; `None` while one is in flight.

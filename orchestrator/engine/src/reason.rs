@@ -97,6 +97,8 @@ pub enum Reason {
     },
     /// The time of the brake is over.
     StillSilent,
+    /// The nodes that seemed to fall silent with this one were only late.
+    OthersAnswer,
     /// A fenced task's lease was not renewed.
     FenceExpired {
         ms: u64,
@@ -150,6 +152,7 @@ impl Reason {
             Reason::Prepares { because: StopFirst::Fenced }
             | Reason::ManySilent { .. }
             | Reason::StillSilent
+            | Reason::OthersAnswer
             | Reason::FenceExpired { .. }
             | Reason::NodeDraining { .. }
             | Reason::DiskFull { .. }
@@ -210,6 +213,7 @@ impl Reason {
             Reason::HeardAgain => "heard-again",
             Reason::ManySilent { .. } => "many-silent",
             Reason::StillSilent => "still-silent",
+            Reason::OthersAnswer => "others-answer",
             Reason::FenceExpired { .. } => "fence-expired",
             Reason::NodeDraining { .. } => "node-draining",
             Reason::DiskFull { .. } => "disk-full",
@@ -272,6 +276,7 @@ impl fmt::Display for Reason {
                 span(BRAKE_MS)
             ),
             Reason::StillSilent => write!(f, "still silent after {}", span(BRAKE_MS)),
+            Reason::OthersAnswer => write!(f, "the other nodes were only late"),
             Reason::FenceExpired { ms } => {
                 write!(f, "its lease of {} has expired, so its node has killed it", span(*ms))
             }

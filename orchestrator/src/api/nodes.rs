@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(find("00000000000000ff"), Ok(NodeId(0xff)), "refused by the engine");
         assert!(find("2").is_err() && find("+000000000000002").is_err(), "an id has all its digits");
         assert_eq!(find("beta"), Err("there is no node `beta`; `ctl get nodes` shows them".to_owned()));
-        let several = "2 nodes are called `twin`: name one by its id: 0000000000000002, 0000000000000003";
+        let several = "node: 2 nodes are called `twin`: name one by its id: 0000000000000002, 0000000000000003";
         assert_eq!(find("twin"), Err(several.to_owned()));
     }
 }

@@ -17,9 +17,9 @@ pub const HEARTBEAT_MS: u64 = 200;
 /// leadership transfer must wait it out; needless elections are prevented by the election timeout below.
 pub const LEASE_MS: u64 = 250;
 /// Minimum election timeout.
-pub const PATIENCE_MIN_MS: u64 = 550;
+pub const PATIENCE_MIN_MS: u64 = 600;
 /// Maximum election timeout. The timeout is random each time, to avoid split votes.
-pub const PATIENCE_MAX_MS: u64 = 750;
+pub const PATIENCE_MAX_MS: u64 = 900;
 /// Maximum delay before retrying a failed election.
 pub const AGAIN_MAX_MS: u64 = 400;
 /// Entries after which a snapshot is taken.

@@ -30,6 +30,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let token = JoinToken::read(&token, TokenKind::Agent)?;
     let identity = enrol(vec![server.clone()], &token, &PrivateKey::generate()?, &node.to_string()).await?;
+    // A follower learns of the enrolment a moment later. The agent would try again.
+    tokio::time::sleep(Duration::from_millis(400)).await;
     let (sender, outgoing) = tokio::sync::mpsc::unbounded_channel();
     let send = |message| sender.send(v1::AgentMessage { message: Some(message) }).context("the session has ended");
     let hello =

@@ -122,7 +122,7 @@ before = bystander()
 statuses, succeeded, longest = collections.Counter(), collections.Counter(), 0
 for number in range(COUNT):
     if number % 300 == 0:
-        # A fresh project now and then: one with a grace period of years is being deleted for as long.
+        # A fresh project now and then, in case a long drain keeps the last one from being deleted.
         admin.call("DELETE", f"/v1/projects/{LIKELY['name'][0]}")
         LIKELY["project"] = LIKELY["name"] = [f"own{number}"]
         deployer = Program(f"--role deployer --project own{number}")

@@ -11,7 +11,7 @@ use tests::docker::amount;
 use tests::sim::rng::Rng;
 
 use crate::clients::{Clients, Registers};
-use crate::faults::{FAULTS, Fault, OVERLAPPING, heal, inject};
+use crate::faults::{FAULTS, Fault, OVERLAPPING, Remedy, heal, inject};
 use crate::resources;
 use crate::world::{ALL, CONTAINERS, World};
 
@@ -42,7 +42,9 @@ fn fault_of(seed: u64, round: usize) -> Fault {
 
 /// The faults of a round with their victims: mostly the leader, and one of `mortal` if a process ends.
 fn plan(first: Fault, leader: usize, mortal: &[usize], rng: &mut Rng) -> Vec<(Fault, usize)> {
-    let second = rng.pick(&OVERLAPPING).copied().filter(|_| rng.chance(500) && first.allows_overlap());
+    // Random packet loss can outlast a lease by chance, so faults overlap only in runs that were asked for.
+    let overlaps = first.allows_overlap() && std::env::var_os("WHERRY_CHAOS").is_some();
+    let second = rng.pick(&OVERLAPPING).copied().filter(|_| rng.chance(500) && overlaps);
     let mut plan: Vec<(Fault, usize)> = Vec::new();
     for fault in [first].into_iter().chain(second) {
         let fits = |at: &usize| match fault {
@@ -72,6 +74,8 @@ async fn play(world: &mut World, registers: &Arc<Registers>, seed: u64, round: u
         remedies.push(inject(world, *fault, *at, mortal, rng.range(0, 1 << 32)).await);
         tokio::time::sleep(Duration::from_millis(rng.range(2_000, 5_000))).await;
     }
+    // An agent that waited for a server to start could be away for long enough to lose its tasks.
+    remedies.sort_by_key(|remedy| !matches!(remedy, Remedy::StartAgent(_)));
     for remedy in remedies {
         heal(world, remedy).await;
     }

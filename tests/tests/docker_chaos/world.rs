@@ -34,7 +34,8 @@ impl World {
             let engine = engine.join().expect("an engine starts");
             nodes.push(Node::join(&lab, ALL.len(), number, engine, &lab.token("agent").await));
         }
-        crowd::streams(&lab, &[lab.control(0)], REGISTERS).await.expect("the registers' nodes join");
+        until("the registers' nodes join", async || crowd::streams(&lab, &[lab.control(0)], REGISTERS).await.ok())
+            .await;
         for register in 0..REGISTERS {
             lab.ctl(0, &["node", "drain", &crowd::node(register)]).expect(0);
         }

@@ -50,6 +50,7 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("HeardAgain", Reason::HeardAgain),
         ("ManySilent", Reason::ManySilent { silent: 2, nodes: 3 }),
         ("StillSilent", Reason::StillSilent),
+        ("OthersAnswer", Reason::OthersAnswer),
         ("FenceExpired", Reason::FenceExpired { ms: 10_000 }),
         ("NodeDraining", Reason::NodeDraining { node: NodeId(BLANK) }),
         ("DiskFull", Reason::DiskFull { node: NodeId(BLANK) }),

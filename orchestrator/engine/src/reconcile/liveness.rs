@@ -18,6 +18,7 @@ const LEASES_APART_MS: u64 = HEARTBEAT_MS + 200;
 
 pub(super) fn pass(draft: &mut Draft<'_>, leases: &Leases, now: Time) {
     let brake = many_silent(draft.state, leases, now);
+    let releases = is_false_alarm(draft.state, leases, now);
     for node in draft.state.nodes() {
         let id = node.info.id;
         let requires = vec![Requires::Node(id, node.modified)];
@@ -38,21 +39,45 @@ pub(super) fn pass(draft: &mut Draft<'_>, leases: &Leases, now: Time) {
             (false, false) if brake_end(node).is_some_and(|end| end <= now) => {
                 draft.change(Change::SetBrake { node: id, on: false }, requires, Reason::StillSilent);
             }
+            (false, false) if releases && node.brake == Brake::On => {
+                draft.change(Change::SetBrake { node: id, on: false }, requires, Reason::OthersAnswer);
+            }
             (true, true) | (false, false) => {}
         }
     }
 }
 
-/// The reason to brake, if more than half of the nodes, and at least two, have just fallen silent. Nodes that are
-/// drained or were lost long ago count on neither side.
+/// The reason to brake, if most nodes have just fallen silent.
 fn many_silent(state: &State, leases: &Leases, now: Time) -> Option<Reason> {
-    let is_recent = |n: &Node| n.brake == Brake::On || n.down_since().is_none_or(|at| now.since_ms(at) <= AT_ONCE_MS);
-    let (mut silent, mut nodes) = (0, 0);
+    let (silent, nodes) = majority(state, now, |node| is_silent(node, leases, now))?;
+    (state.version() >= FAILOVER).then_some(Reason::ManySilent { silent, nodes })
+}
+
+/// The brake is set when the first lease ends, so it counts nodes whose leases have not. One of those may only have been
+/// connected through the lost host's server. Nodes that were lost and have returned still count.
+fn is_false_alarm(state: &State, leases: &Leases, now: Time) -> bool {
+    let braked = state.nodes().filter(|node| node.brake == Brake::On).filter_map(|node| node.down_since());
+    braked.min().filter(|set| now.since_ms(*set) <= AT_ONCE_MS).is_some_and(|set| {
+        majority(state, set, |node| !node.is_up() || is_silent(node, leases, now) || node.returned >= Some(set))
+            .is_none()
+    })
+}
+
+fn is_silent(node: &Node, leases: &Leases, now: Time) -> bool {
+    !leases.is_kept(node.info.id, now.after_ms(LEASES_APART_MS))
+}
+
+/// How many of how many nodes it applies to, if that is more than half and at least two. Nodes that are drained, or were
+/// lost long before `at`, count on neither side.
+fn majority(state: &State, at: Time, applies: impl Fn(&Node) -> bool) -> Option<(u32, u32)> {
+    let is_recent =
+        |n: &Node| n.brake == Brake::On || n.down_since().is_none_or(|lost| at.since_ms(lost) <= AT_ONCE_MS);
+    let (mut count, mut nodes) = (0, 0);
     for node in state.nodes().filter(|n| !n.draining && is_recent(n)) {
         nodes += 1;
-        silent += u32::from(!leases.is_kept(node.info.id, now.after_ms(LEASES_APART_MS)));
+        count += u32::from(applies(node));
     }
-    (silent >= 2 && silent * 2 > nodes && state.version() >= FAILOVER).then_some(Reason::ManySilent { silent, nodes })
+    (count >= 2 && count * 2 > nodes).then_some((count, nodes))
 }
 
 fn brake_end(node: &Node) -> Option<Time> {

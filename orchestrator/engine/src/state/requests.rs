@@ -73,6 +73,8 @@ fn content(command: &Command) -> u64 {
         | Command::DrainNode { .. }
         | Command::ConfirmLost { .. }
         | Command::ConfigureCluster { .. }
+        | Command::ChangeGateway { .. }
+        | Command::Recover { .. }
         | Command::ChangeVolume { .. } => hash(command),
         Command::PutBlob { digest, .. } => hash(digest),
         Command::Rebalance { .. } => hash(&"rebalance"),

@@ -98,13 +98,6 @@ impl Reader {
                 Ended::Refused(_) if is_going => break,
                 Ended::Complete if !self.query.follow => break,
                 Ended::Complete => self.next_start(&task.status).await,
-                Ended::Cut(_) if let Some(problem) = self.engine_problem(&task) => {
-                    self.tell(&problem, true);
-                    if !self.query.follow {
-                        break;
-                    }
-                    sleep(AGAIN).await;
-                }
                 Ended::Cut(_) if self.query.follow || asked < ASKED_MAX => sleep(AGAIN).await,
                 Ended::Cut(why) | Ended::Refused(why) => {
                     self.tell(&why, true);
@@ -118,8 +111,10 @@ impl Reader {
         let _ = self.events.send(ReaderEvent::Over(self.id.0));
     }
 
-    fn engine_problem(&self, task: &Task) -> Option<String> {
-        let node = self.states.borrow().node(task.node).cloned()?;
+    /// A Docker Engine that hangs neither sends a log nor ends it.
+    fn engine_problem(&self) -> Option<String> {
+        let state = self.states.borrow();
+        let node = state.node(state.task(self.id)?.node)?;
         let (host, problem) = (&node.info.hostname, &node.conditions.engine_problem);
         (!problem.is_empty()).then(|| format!("{host} cannot read its output: {problem}"))
     }
@@ -229,7 +224,18 @@ impl Reader {
                     }
                 }
             }
-            next = feed.next().await;
+            next = loop {
+                match timeout(BEGINS_WITHIN, feed.next()).await {
+                    Ok(next) => break next,
+                    Err(_)
+                        if !self.query.follow
+                            && let Some(problem) = self.engine_problem() =>
+                    {
+                        return Ended::Refused(problem);
+                    }
+                    Err(_) => {}
+                }
+            };
         }
     }
 
