@@ -187,6 +187,7 @@ impl Reader {
         };
         let first = timeout(BEGINS_WITHIN, feed.next()).await;
         match first {
+            Err(_) if let Some(problem) = self.engine_problem() => Ended::Refused(problem),
             Err(_) => Ended::Cut(format!("its agent did not answer within {} s", BEGINS_WITHIN.as_secs())),
             Ok(first) => self.pass_on(first, &mut feed).await,
         }
