@@ -1,5 +1,6 @@
 //! An nftables table as data: the script that loads it, the script from one version to the next, and whether the kernel
-//! holds it. Scripts run through the `nft` program, each as one transaction. What the rules mean is in `ruleset`.
+//! holds it. Scripts run through the `nft` program, each as one transaction; changes of elements alone go through
+//! `set_elements`. What the rules mean is in `ruleset`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Seek, Write};
