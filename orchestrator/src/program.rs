@@ -101,6 +101,9 @@ fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>, tls_names: Vec<String>
     }))
 }
 
+/// In turns of tasks. With tokio's 61, the tasks that relay a copy keep a new call waiting for milliseconds.
+const POLL_SOCKETS_EVERY: u32 = 3;
+
 /// Runs the server with the given argv until a signal arrives. Exits with 0 after a requested shutdown.
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     let arguments = Arguments::parse_from(words);
@@ -108,7 +111,10 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     if let Err(error) = proto::peer::keep_memory_to_itself() {
         tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");
     }
-    let ended = tokio::runtime::Runtime::new()
+    let ended = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .event_interval(POLL_SOCKETS_EVERY)
+        .build()
         .map_err(anyhow::Error::from)
         .and_then(|runtime| runtime.block_on(run(arguments)));
     match ended {

@@ -33,7 +33,7 @@ use futures_util::stream::BoxStream;
 use proto::assignment::NodeNetwork;
 use proto::needs::Permission;
 use proto::spec::{ContainerSpec, Hook};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -103,6 +103,8 @@ struct Shared {
     logs_without_end: Mutex<Option<bool>>,
     /// Caches whether containers exited on their own, because Docker's event history is short.
     ends: Mutex<ends::Ends>,
+    /// The containers of the last list, and those inspected since.
+    last_seen: Mutex<BTreeMap<String, Container>>,
     /// Containers that an operator is attached to.
     attached: tokio::sync::watch::Sender<BTreeSet<String>>,
 }
@@ -135,6 +137,7 @@ impl DockerRuntime {
                 sees_bridge: Mutex::new(None),
                 logs_without_end: Mutex::new(None),
                 ends: Mutex::default(),
+                last_seen: Mutex::default(),
                 attached: Default::default(),
             }),
         }

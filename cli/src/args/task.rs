@@ -132,6 +132,8 @@ pub struct TopArgs {
     /// `nodes`, `tasks`, or a service or slot [default: tasks]
     #[arg(add = NameKind::Slots)]
     pub what: Option<String>,
+    /// After `nodes` or `tasks`: only this one
+    pub name: Option<String>,
     /// Averages and peak memory of this last span of time, up to 1d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub since: Option<Duration>,

@@ -63,11 +63,13 @@ async fn follow(session: &mut Session, client: &Client, args: &TopArgs, scope: &
 /// The rows, and what is missing.
 async fn measure(client: &Client, args: &TopArgs, scope: &Scope) -> Result<(List<UsageRow>, Vec<String>), Failure> {
     let snapshot = client.snapshot("", 0).await?;
-    let (nodes_only, named) = match args.what.as_deref() {
-        Some("nodes" | "node" | "no") => (true, None),
-        None | Some("tasks" | "task" | "pods" | "pod") => (false, None),
-        Some(text) => (false, Some(name::find(text, scope, &snapshot)?)),
+    let (nodes_only, only) = match (args.what.as_deref(), args.name.as_deref()) {
+        (Some("nodes" | "node" | "no"), only) => (true, only),
+        (None | Some("tasks" | "task" | "pods" | "pod"), only) | (only, None) => (false, only),
+        _ => return Err(Failure::usage("`top` takes one service").hint("`ctl top -p PROJECT` shows all of a project")),
     };
+    let named = only.filter(|_| !nodes_only).map(|text| name::find(text, scope, &snapshot)).transpose()?;
+    let node = only.filter(|_| nodes_only).map(|text| thing::node(text, &snapshot)).transpose()?;
     let project = match (&named, &scope.asked) {
         (Some(named), _) => named.key.project.clone(),
         (None, Some(project)) => thing::project(project, &snapshot)?.name.clone(),
@@ -77,7 +79,7 @@ async fn measure(client: &Client, args: &TopArgs, scope: &Scope) -> Result<(List
     let mut usage =
         client.usage(v1::GetUsageRequest { project, nodes_only, span_ms, rate: true, ..Default::default() }).await?;
     usage.series.retain(|series| match &series.service {
-        None => nodes_only,
+        None => nodes_only && node.and_then(|node| node.info.as_ref()).is_none_or(|info| info.id == series.node),
         Some(key) => {
             (whole || series.running)
                 && named.as_ref().is_none_or(|n| n.key == *key && n.slot.is_none_or(|slot| slot == series.slot))

@@ -329,7 +329,8 @@ pub fn urls(snapshot: &v1::Snapshot, is_local: bool) -> Vec<(String, String)> {
         for port in service.ports.iter().filter(|p| p.bound != 0) {
             let spec = port.port.clone().unwrap_or_default();
             let host = match spec.host_ip.as_deref() {
-                None | Some("0.0.0.0" | "::" | "127.0.0.1" | "::1") => published_host(snapshot, &port.node, is_local),
+                Some("127.0.0.1" | "::1") => "localhost".to_owned(),
+                None | Some("0.0.0.0" | "::") => published_host(snapshot, &port.node, is_local),
                 Some(ip) if ip.contains(':') => format!("[{ip}]"),
                 Some(ip) => ip.to_owned(),
             };

@@ -132,6 +132,7 @@ fn slot_view(rollout: &Rollout, slot: Slot, progress: SlotProgress, waits: Optio
         (Some(_), _) => SlotState::Failed,
         (None, SlotProgress::Waits) => SlotState::Waits,
         (None, SlotProgress::Begun) => SlotState::Begun,
+        (None, SlotProgress::Ready) if rollout.is_done() => SlotState::Done,
         (None, SlotProgress::Ready) => SlotState::Ready,
         (None, SlotProgress::Done) => SlotState::Done,
     };

@@ -122,6 +122,7 @@ impl Api {
     }
 
     /// Passes messages both ways, with backpressure, until the agent sends `end` or either side goes away.
+    /// Yields after each, so that other calls do not wait for a whole window of them.
     pub(super) fn relay(&self, inputs: Streaming<v1::StreamInput>, node: NodeStream, host: String) -> Outputs {
         let (sender, outputs) = mpsc::channel(2);
         let stop = self.stop.clone();
@@ -150,6 +151,7 @@ async fn to_agent(mut inputs: Streaming<v1::StreamInput>, agent: &mpsc::Sender<v
             Ok(None) => std::future::pending().await,
             Err(status) => return status,
         }
+        tokio::task::yield_now().await;
     }
 }
 
@@ -164,6 +166,7 @@ async fn to_operator(
             return Some(message);
         }
         operator.send(Ok(message)).await.ok()?;
+        tokio::task::yield_now().await;
     }
 }
 

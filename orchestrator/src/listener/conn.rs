@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
+use super::budget::IoBudget;
 use super::connection_table::{CloseSignal, ConnectionTable};
 use super::guard::Ticket;
 
@@ -43,6 +44,8 @@ pub struct Conn {
     peer: Arc<TlsPeer>,
     ended: Option<CloseSignal>,
     noted: Option<Instant>,
+    reads: IoBudget,
+    writes: IoBudget,
     slot: ConnectionSlot,
 }
 
@@ -90,7 +93,8 @@ impl Conn {
     pub(super) fn new(stream: TlsStream<TcpStream>, peer: TlsPeer, slot: ConnectionSlot, ended: CloseSignal) -> Conn {
         let noted = peer.certificate.is_none().then(Instant::now);
         let peer = TlsPeer { anonymous: Mutex::new(noted.map(|_| (slot.table.clone(), slot.ticket))), ..peer };
-        Conn { stream, peer: Arc::new(peer), ended: Some(ended), noted, slot }
+        let (reads, writes) = Default::default();
+        Conn { stream, peer: Arc::new(peer), ended: Some(ended), noted, reads, writes, slot }
     }
 
     #[must_use]
@@ -140,19 +144,20 @@ impl Connected for Conn {
 impl AsyncRead for Conn {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.poll_ended(cx)?;
-        let before = buf.filled().len();
-        let read = Pin::new(&mut self.stream).poll_read(cx, buf);
-        if buf.filled().len() > before {
+        let (Conn { stream, reads, .. }, before) = (&mut *self, buf.filled().len());
+        let read = reads.poll(cx, |cx| Pin::new(stream).poll_read(cx, buf).map_ok(|()| buf.filled().len() - before));
+        if ready!(read)? > 0 {
             self.note_heard();
         }
-        read
+        Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for Conn {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_ended(cx)?;
-        Pin::new(&mut self.stream).poll_write(cx, buf)
+        let Conn { stream, writes, .. } = &mut *self;
+        writes.poll(cx, |cx| Pin::new(stream).poll_write(cx, buf))
     }
 
     fn poll_write_vectored(
@@ -161,7 +166,8 @@ impl AsyncWrite for Conn {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.poll_ended(cx)?;
-        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+        let Conn { stream, writes, .. } = &mut *self;
+        writes.poll(cx, |cx| Pin::new(stream).poll_write_vectored(cx, bufs))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -21,6 +21,7 @@
 //! A server that keeps anonymous clients waiting must ping them more often than [`limits::STRANGER_IDLE_MS`].
 
 mod accept;
+mod budget;
 mod conn;
 mod connection_table;
 mod guard;

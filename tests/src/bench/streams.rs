@@ -2,6 +2,7 @@
 //!
 //! ctl is on a third machine, the container on the host without a server. The other call is `GetSnapshot` on the server's
 //! socket. The server and that caller get a processor to themselves, as on a host of their own; all else shares another.
+//! The caller stands for another machine, so it has real-time priority and does not wait for the server's time slice.
 
 use std::time::{Duration, Instant};
 
@@ -15,11 +16,16 @@ use super::used::used;
 use crate::docker::laptop::{Laptop, far};
 
 const ROUNDS: usize = 3;
-const LOADS: [(&str, &str); 4] = [
-    ("1 GiB by cp in", "ctl cp big web:/big"),
-    ("1 GiB by cp out", "ctl cp web:/big - >/dev/null"),
-    ("1 GiB by port-forward", "curl -fsS -o /dev/null 127.0.0.1:8080/big"),
-    ("100 exec at once", "seq 100 | xargs -P100 -I. ctl exec web -- sleep 5"),
+/// Each through the server, and past it: on one machine the load delays a call even then.
+const LOADS: [[&str; 3]; 4] = [
+    ["1 GiB by cp in", "ctl cp big web:/big", "docker cp big p-web-1:/big"],
+    ["1 GiB by cp out", "ctl cp web:/big - >/dev/null", "docker cp p-web-1:/big - >/dev/null"],
+    ["1 GiB by port-forward", "curl -fsS -o /dev/null 127.0.0.1:8080/big", "docker exec p-web-1 cat /big >/dev/null"],
+    [
+        "100 exec at once",
+        "seq 100 | xargs -P100 -I. ctl exec web -- sleep 5",
+        "seq 100 | xargs -P100 -I. docker exec p-web-1 sleep 5",
+    ],
 ];
 
 pub fn run(report: &Report) -> anyhow::Result<()> {
@@ -35,21 +41,26 @@ pub fn run(report: &Report) -> anyhow::Result<()> {
     laptop.ok(&format!("truncate -s 1G big; ip link set lo up; taskset -apc 0 {}", pids[0]));
     let _forward = laptop.start("ctl port-forward web 8080:80");
     let before = [used(pids[0])?.rss_kib, used(pids[1])?.rss_kib];
-    for (what, script) in LOADS {
-        let (mut idle, mut busy, mut took) = (Vec::new(), Vec::new(), Vec::new());
+    let caller = rustix::thread::gettid().as_raw_pid();
+    laptop.ok(&format!("chrt --fifo --reset-on-fork --pid 1 {caller}"));
+    for [what, script, by_docker] in LOADS {
+        let [mut idle, mut busy, mut past, mut took] = <[Vec<Duration>; 4]>::default();
         for _ in 0..ROUNDS {
             idle.push(p99_during(&laptop, "sleep 3")?);
             let begun = Instant::now();
             busy.push(p99_during(&laptop, script)?);
             took.push(begun.elapsed());
+            past.push(p99_during(&laptop, &format!("export DOCKER_HOST={}; {by_docker}", hosts[1].engine.host()))?);
         }
         report.alone(what, &Values::ms(&took), "ms");
         report.against("other calls, 99th percentile", &Values::ms(&busy), "idle", &Values::ms(&idle), "ms");
+        report.against("the same", &Values::ms(&busy), "with the load past the server", &Values::ms(&past), "ms");
     }
     for (at, program) in ["server", "agent"].iter().enumerate() {
         let gained = (used(pids[at])?.rss_kib - before[at]) / 1024.0;
         report.alone(&format!("memory that the {program} has gained"), &Values::of([gained]), "MiB");
     }
+    laptop.ok(&format!("chrt --other --pid 0 {caller}"));
     Ok(sched_setaffinity(None, &processors)?)
 }
 

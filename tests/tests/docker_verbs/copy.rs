@@ -26,3 +26,9 @@ pub fn failures_are_named(laptop: &Laptop) {
         ctl cp web:/big small; echo $? $(ls -A small) $(cat small/big)'");
     assert!(full.out == "1 big old" && full.err.contains("No space left"), "{full:?}");
 }
+
+/// The copy outlasts one of the agent's looks at all containers, during which Docker does not answer for this one.
+pub fn a_long_copy_does_not_hide_its_container(laptop: &Laptop) {
+    let _copy = laptop.start("sh -c '{ head -c 1000000 big.tar; sleep 50; } | ctl cp - web:/'");
+    laptop.ok("for _ in $(seq 17); do ctl top task web -o name | grep web.1; done");
+}

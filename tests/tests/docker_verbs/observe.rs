@@ -17,6 +17,7 @@ pub fn top_agrees_with_the_kernel(laptop: &Laptop) {
     assert_eq!(number(0, "memory_limit_bytes"), 64 << 20);
     assert!((number(1, "cpu_millis") + 1..1_500).contains(&number(0, "cpu_millis")), "{top}");
     assert_eq!(laptop.ok("ctl top nodes --since 1d -o name"), "pi\npi-2");
+    assert_eq!(laptop.ok("ctl top node pi-2 -o name"), "pi-2");
     laptop.until("ctl get nodes | grep 'MEMORY USED  *RESERVED'");
 }
 

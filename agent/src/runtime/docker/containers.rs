@@ -14,8 +14,9 @@ use bollard::query_parameters::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::label;
 use proto::spec::{ContainerSpec, Logging};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub(super) const CREATE: &str = "create a container";
@@ -205,7 +206,20 @@ impl DockerRuntime {
         let by_itself = self.ended_by_itself(&inspected, self.deadlines().look).await?;
         let seen = seen::container(&inspected)
             .map_err(|error| RuntimeError::Nonsense { call: INSPECT, cause: error.to_string() })?;
-        Ok(Container { state: seen.state.ended(by_itself), ..seen })
+        let container = Container { state: seen.state.ended(by_itself), ..seen };
+        self.last_seen().insert(container.id.clone(), container.clone());
+        Ok(container)
+    }
+
+    fn last_seen(&self) -> MutexGuard<'_, BTreeMap<String, Container>> {
+        self.shared.last_seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The container as it was last seen, if the kernel still has that process in it.
+    fn still_running(&self, id: &str) -> Option<Container> {
+        let known = self.last_seen().get(id).cloned()?;
+        matches!(known.state, ContainerState::Running { pid, .. } if super::process::belongs_to(pid, id))
+            .then_some(known)
     }
 
     /// Inspects a container, falling back to lenient parsing if bollard cannot decode the response.
@@ -246,6 +260,7 @@ impl DockerRuntime {
         let seen: Vec<Option<Container>> = stream::iter(looks).buffer_unordered(INSPECTIONS).try_collect().await?;
         let mut seen: Vec<Container> = seen.into_iter().flatten().collect();
         seen.sort_by(|a, b| (a.task, &a.id).cmp(&(b.task, &b.id)));
+        *self.last_seen() = seen.iter().map(|container| (container.id.clone(), container.clone())).collect();
         Ok(seen)
     }
 
@@ -280,6 +295,10 @@ impl DockerRuntime {
             }
             Err(RuntimeError::NotFound { .. }) => return Ok(None),
             Err(gone @ RuntimeError::Unreachable { .. }) => return Err(gone),
+            // Docker answers no inspect for as long as files are copied to or from the container.
+            Err(RuntimeError::Deadline { .. }) if let Some(known) = self.still_running(&container.id) => {
+                (container.state, container.volumes) = (known.state, known.volumes);
+            }
             Err(error) => container.state = ContainerState::Transitional(error.to_string()),
         }
         Ok(Some(container))

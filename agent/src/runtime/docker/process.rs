@@ -52,7 +52,7 @@ pub fn signal_exec(pid: i64, container_id: &str, signal: Signal) {
     }
 }
 
-fn belongs_to(pid: i64, container_id: &str) -> bool {
+pub fn belongs_to(pid: i64, container_id: &str) -> bool {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
     container_id.len() == 64 && groups.contains(container_id)
 }
