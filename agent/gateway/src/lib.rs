@@ -16,6 +16,7 @@ mod client_stream;
 mod compress;
 mod config;
 mod connection;
+mod cors;
 mod error_page;
 mod exchange;
 mod forward;

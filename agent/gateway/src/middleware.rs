@@ -9,13 +9,14 @@ use http::header::{CONNECTION, CONTENT_LENGTH, HOST, RETRY_AFTER, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
 use ipnet::IpNet;
-use proto_route::{GatewaySettings, Middleware, address_ranges, header, regex, rule};
+use proto_route::{Cors, GatewaySettings, Middleware, address_ranges, header, regex, rule};
 use regex_lite::Regex;
 
 use crate::basic_auth::PasswordCheck;
 use crate::body::{Content, RequestBody};
 use crate::compress;
 use crate::config::RouteConfig;
+use crate::cors;
 use crate::error_page::{ErrorPage, redirect};
 use crate::forward::{self, Forwarding};
 use crate::rate_limit::RateLimiter;
@@ -41,6 +42,7 @@ pub enum Step {
     StripPrefix(Vec<String>),
     RewritePath(Regex, String),
     Headers { request: Headers, response: Headers },
+    Cors(Cors),
     Compress(u64),
 }
 
@@ -93,6 +95,7 @@ impl Step {
             Middleware::Headers(changes) => {
                 Step::Headers { request: headers(changes.request)?, response: headers(changes.response)? }
             }
+            Middleware::Cors(rules) => Step::Cors(rules),
             Middleware::Compress(bytes) => Step::Compress(bytes),
         })
     }
@@ -127,6 +130,7 @@ impl Step {
             }
             Step::BodyLimit(bytes) => request.body_max = request.body_max.min(*bytes),
             Step::Headers { request: changes, .. } => change(&mut request.head.headers, changes),
+            Step::Cors(rules) => return cors::preflight(rules, request.head),
             Step::Compress(_) => request.accepts_gzip = compress::is_accepted(&request.head.headers),
         }
         None
@@ -135,6 +139,7 @@ impl Step {
     pub fn after(&self, request: &RoutedRequest<'_>, response: &mut Response<Content>) {
         match self {
             Step::Headers { response: changes, .. } => change(response.headers_mut(), changes),
+            Step::Cors(rules) => cors::allow(rules, request.head, response.headers_mut()),
             Step::Compress(min_bytes) => compress::apply(response, request.accepts_gzip, *min_bytes),
             _ => {}
         }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use gateway::{Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig};
 use proto::gateway::ServiceRoute;
 use proto::id::ServiceKey;
+use proto::route::LabelRoutes;
 use proto::spec::Protocol;
 
 use crate::dns::zone::Zone;
@@ -60,10 +61,11 @@ impl Ingress {
         };
         self.update(&gateway, plan, zone);
         let mut problems = Vec::new();
+        let gives_way = table.settings.labels == LabelRoutes::Auto && table.routes.iter().all(|r| r.route.from_labels);
         for (entrypoint, number) in
             Entrypoint::ALL.into_iter().zip([table.settings.http_port, table.settings.https_port])
         {
-            problems.extend(self.keep_port(&gateway, entrypoint, number.filter(|_| !table.is_empty())));
+            problems.extend(self.keep_port(&gateway, entrypoint, number.filter(|_| !table.is_empty()), gives_way));
         }
         let missing = table.certificates.iter().find(|source| !plan.certificates.contains_key(&source.name));
         self.incomplete_since = missing.map(|_| self.incomplete_since.unwrap_or_else(Instant::now));
@@ -93,19 +95,36 @@ impl Ingress {
             .update(&self.config, |name| keys.get(name).and_then(|key| endpoints(plan, zone, key)).unwrap_or_default());
     }
 
-    fn keep_port(&mut self, gateway: &Gateway, entrypoint: Entrypoint, wanted: Option<u16>) -> Option<String> {
+    /// With `gives_way`, a port that another program has kept is never taken, not even after a reboot: that may be the
+    /// proxy for which the labels were written, with a login in its own configuration.
+    fn keep_port(
+        &mut self,
+        gateway: &Gateway,
+        entrypoint: Entrypoint,
+        wanted: Option<u16>,
+        gives_way: bool,
+    ) -> Option<String> {
         let current = self.ports[entrypoint as usize].take().filter(|(number, _)| Some(*number) == wanted);
         let (number, now) = (wanted?, Instant::now());
+        let failed = |problem, was_free| Port::Failed { problem, look_at: now + LOOK_EVERY, was_free };
         let port = match current.map(|(_, port)| port) {
             Some(Port::Failed { problem, look_at, was_free: false }) if now >= look_at => {
-                Port::Failed { problem, look_at: now + LOOK_EVERY, was_free: port_holder::socket(number).is_none() }
+                let is_free = port_holder::socket(number).is_none();
+                if !is_free && let Err(error) = std::fs::write(self.holder_mark(number), "") {
+                    tracing::warn!(%error, "cannot record that another program uses port {number}");
+                }
+                failed(problem, is_free)
             }
             Some(port) if !matches!(port, Port::Failed { look_at, .. } if now >= look_at) => port,
-            _ => self.open(gateway, entrypoint, number).unwrap_or_else(|error| Port::Failed {
-                problem: port_problem(entrypoint, number, &error),
-                look_at: now + LOOK_EVERY,
-                was_free: false,
-            }),
+            _ if gives_way && self.holder_mark(number).exists() => failed(
+                format!(
+                    "port {number} is left to {UNNAMED} that has used it; to take it: `ctl gateway settings labels=on`"
+                ),
+                true,
+            ),
+            _ => self
+                .open(gateway, entrypoint, number)
+                .unwrap_or_else(|error| failed(port_problem(entrypoint, number, &error), false)),
         };
         match self.ports[entrypoint as usize].insert((number, port)) {
             (_, Port::Failed { problem, .. }) => Some(problem.clone()),
@@ -113,9 +132,15 @@ impl Ingress {
         }
     }
 
+    /// An empty file that says that another program was the last to use the port.
+    fn holder_mark(&self, number: u16) -> PathBuf {
+        self.access_log.with_file_name(format!("port-{number}-in-use"))
+    }
+
     fn open(&self, gateway: &Gateway, entrypoint: Entrypoint, number: u16) -> io::Result<Port> {
         let (sockets, _registration) =
             self.sockets.open(format!("gateway {number}"), || bind(Protocol::Tcp, None, number..=number))?;
+        let _ = std::fs::remove_file(self.holder_mark(number));
         let listeners = sockets.into_iter().map(|socket| gateway.listen(entrypoint, socket.into()));
         Ok(Port::Open { _listeners: listeners.collect::<io::Result<_>>()?, _registration })
     }

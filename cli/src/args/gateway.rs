@@ -45,7 +45,7 @@ SETTINGS
   acme-roots         @FILE with the roots of a private directory, or off
   http-port          a port, or off
   https-port         a port, or off
-  labels             on, off: serve routes from other proxies' labels
+  labels             auto, on, off: serve routes from other proxies' labels
   access-log         json, common, off
   trusted-proxies    addresses and ranges of load balancers, or off
   proxy-protocol     on, off: trusted proxies send a PROXY header

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use proto::route::rule::{Rule, RuleInput};
+use proto::route::{FALLBACK_CERTIFICATE, wildcard_of};
 use proto::spec::ProjectSpec;
 use proto::v1::{self, RouteStatus};
 use serde_json::{Value, json};
+use tonic::codegen::http::{HeaderMap, Method, Uri};
 
 use crate::args::{Format, GetArgs};
 use crate::client::Client;
@@ -131,7 +134,27 @@ pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<
         .filter_map(|c| Some(format!("certificate {} ({}) expires {}", c.name, c.issuer, expiry(c)?)));
     let (now, detail) =
         (format!("the route to {} is {}", target(&worst), worst.state), all.chain(certificates).collect());
-    Ok(v1::WhyResponse { now, cause: worst.cause, next: worst.next, detail })
+    let (cause, next) =
+        url_problem(asked, &routes).filter(|_| worst.state == "ready").unwrap_or((worst.cause, worst.next));
+    Ok(v1::WhyResponse { now, cause, next, detail })
+}
+
+/// Why a URL fails although its host's routes are ready: the cause, and what happens next.
+fn url_problem(asked: &str, routes: &[RouteStatus]) -> Option<(String, String)> {
+    let url = asked.parse::<Uri>().ok().filter(|url| url.scheme().is_some())?;
+    let (host, path) = (&host_of(asked).to_ascii_lowercase(), url.path());
+    let input = RuleInput { host, path, method: &Method::GET, headers: &HeaderMap::new(), client: [0; 4].into() };
+    if !routes.iter().any(|route| route.rule.parse().is_ok_and(|rule: Rule| rule.matches(&input))) {
+        return Some((format!("no rule matches a plain GET of {path}"), "such a request gets 404".to_owned()));
+    }
+    let names = Vec::from_iter(routes.iter().flat_map(|route| &route.certificates).map(|c| c.name.as_str()));
+    let has_own = names.iter().any(|name| name == host || Some(*name) == wildcard_of(host).as_deref());
+    (url.scheme_str() == Some("https") && names.contains(&FALLBACK_CERTIFICATE) && !has_own).then(|| {
+        (
+            format!("its route names no host, so there is no certificate for {host}"),
+            "clients warn, until the router's `tls.domains` names it".to_owned(),
+        )
+    })
 }
 
 /// Each service with the addresses that the gateway serves for it. Says what is wrong with the others.
@@ -163,5 +186,25 @@ async fn settled(client: &Client, project: &str) -> Option<Vec<RouteStatus>> {
             return Some(routes);
         }
         tokio::time::sleep(WATCH_EVERY / 5).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_can_fail_on_a_ready_route() {
+        let certificates = [FALLBACK_CERTIFICATE, "*.b.test"]
+            .map(|name| v1::CertificateStatus { name: name.into(), ..Default::default() });
+        let routes = [RouteStatus {
+            rule: "PathPrefix(`/api`)".into(),
+            certificates: certificates.into(),
+            ..Default::default()
+        }];
+        let cause = |url| url_problem(url, &routes).unwrap_or_default().0;
+        assert!(cause("http://a.test/x").contains("GET of /x"));
+        assert!(cause("https://a.test/api").contains("no certificate for a.test"));
+        assert_eq!(["a.test", "http://a.test/api", "https://a.b.test/api"].map(cause), [""; 3]);
     }
 }

@@ -1,15 +1,16 @@
 //! Which certificates the routes need, and what is due for each. The leader's `certificates` room carries it out.
 
 use proto::revision::Wall;
-use proto::route::{AcmeSettings, ChallengeKind, is_local_name, wildcard_of};
+use proto::route::{AcmeSettings, ChallengeKind, LETS_ENCRYPT_STAGING, is_local_name, wildcard_of};
 use std::collections::BTreeSet;
 
 use crate::gateway::{Obstacles, routes};
-use crate::model::gateway::{GatewayState, OrderFailure};
+use crate::model::gateway::{GatewayState, ManagedCertificate, OrderFailure};
 use crate::state::State;
 
 /// After the first, second, ... failure in a row. Let's Encrypt allows five failed checks of a name in an hour.
 const RETRY_AFTER_S: [u64; 6] = [10, 120, 600, 1_800, 3_600, 4 * 3_600];
+const RATE_LIMITED_FOR_S: u64 = 3_600;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateStep {
@@ -21,18 +22,30 @@ pub enum CertificateStep {
     Forget,
 }
 
-/// Hosts and wildcards. A host is left out if a wildcard from the same authority covers it, and no earlier
-/// certificate of its own is in use.
+/// Hosts and wildcards. A host is left out if it has a certificate in a secret; or if a wildcard from the authority
+/// covers it, and no earlier certificate of its own is in use.
 pub fn wanted(state: &State) -> BTreeSet<String> {
     let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
     let served = routes(state).filter(|(_, route)| obstacles.https.is_none() && obstacles.to(route).is_none());
     let all: BTreeSet<String> = served.flat_map(|(_, route)| route.certificate_names()).collect();
+    let is_issued = |name: &String| gateway.certificates.get(name).is_some_and(|own| own.directory.is_some());
     let is_covered = |name: &String| {
-        gateway.settings.acme.challenge == ChallengeKind::Dns
-            && gateway.certificates.get(name).is_none_or(|own| own.directory.is_none())
-            && wildcard_of(name).is_some_and(|wildcard| wildcard != *name && all.contains(&wildcard))
+        let wildcard = wildcard_of(name).filter(|wildcard| wildcard != name && all.contains(wildcard));
+        !is_issued(name)
+            && wildcard
+                .is_some_and(|wildcard| gateway.settings.acme.challenge == ChallengeKind::Dns || is_issued(&wildcard))
     };
-    all.iter().filter(|name| !is_covered(name)).cloned().collect()
+    all.difference(&hosts_with_secret(state)).filter(|name| !is_covered(name)).cloned().collect()
+}
+
+/// A certificate that one route names serves all routes of its hosts.
+pub fn hosts_with_secret(state: &State) -> BTreeSet<String> {
+    routes(state).filter(|(_, route)| !route.certificate.is_empty()).flat_map(|(_, route)| route.claims()).collect()
+}
+
+/// Trying one name against the staging authority must not cost the others the certificates that browsers trust.
+pub fn is_kept_from_staging(wanted: &str, current: &ManagedCertificate) -> bool {
+    wanted == LETS_ENCRYPT_STAGING && current.directory.as_ref().is_some_and(|issuer| issuer != wanted)
 }
 
 /// Where the certificate for `name` should come from; `None` is the local authority.
@@ -50,6 +63,7 @@ pub fn next_step(gateway: &GatewayState, name: &str, is_wanted: bool, now: Wall)
         _ if !is_wanted => is_local.then_some(CertificateStep::Forget),
         _ if is_local && is_due => Some(CertificateStep::IssueLocally),
         None => None,
+        Some(wanted) if is_kept_from_staging(wanted, current) => None,
         Some(_) if current.failure.as_ref().is_some_and(|failure| now < failure.retry_at) => None,
         wanted if is_due || wanted != current.directory.as_ref() => Some(CertificateStep::Order),
         Some(_) => Some(CertificateStep::FollowHints),
@@ -64,6 +78,7 @@ pub fn renewal_time(now: Wall, expires_at: Wall) -> Wall {
 pub fn failure(earlier: Option<&OrderFailure>, message: &str, now: Wall) -> OrderFailure {
     let before = earlier.map_or(0, |failure| failure.in_a_row);
     let pause_s = RETRY_AFTER_S[(before as usize).min(RETRY_AFTER_S.len() - 1)];
+    let pause_s = if message.contains(":rateLimited") { pause_s.max(RATE_LIMITED_FOR_S) } else { pause_s };
     let message = message.chars().take(500).map(|c| if c.is_control() { ' ' } else { c }).collect();
     OrderFailure { message, in_a_row: before.saturating_add(1), retry_at: Wall(now.0 + pause_s * 1_000) }
 }
@@ -72,7 +87,7 @@ pub fn failure(earlier: Option<&OrderFailure>, message: &str, now: Wall) -> Orde
 mod tests {
     use super::CertificateStep::*;
     use super::*;
-    use crate::model::gateway::{KeyAndChain, ManagedCertificate};
+    use crate::model::gateway::KeyAndChain;
     use proto::id::BlobDigest;
 
     #[test]
@@ -91,8 +106,13 @@ mod tests {
         assert_eq!(steps("a.test", &issued, false), [None, None, None, Some(Forget)]);
         let failed = ManagedCertificate { failure: Some(failure(None, "no", renew_at)), ..issued.clone() };
         assert_eq!(steps("a.test", &failed, true)[1..3], [None, Some(Order)]);
-        let local = ManagedCertificate { directory: None, ..issued };
+        let local = ManagedCertificate { directory: None, ..issued.clone() };
         assert_eq!(steps("a.test", &local, true)[0], Some(Order));
         assert_eq!(steps("a.localhost", &local, true)[..2], [None, Some(IssueLocally)]);
+
+        gateway.settings.acme.directory = Some(LETS_ENCRYPT_STAGING.to_owned());
+        gateway.certificates.insert("b.test".to_owned(), issued);
+        assert_eq!(["a.test", "b.test"].map(|name| next_step(&gateway, name, true, Wall(0))), [Some(Order), None]);
+        assert_eq!(failure(None, "(urn:ietf:params:acme:error:rateLimited)", Wall(0)).retry_at, Wall(3_600_000));
     }
 }

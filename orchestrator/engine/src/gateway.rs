@@ -2,7 +2,7 @@
 
 use proto::gateway::{CertificateSource, GatewayTable, ServiceRoute};
 use proto::id::ServiceKey;
-use proto::route::{AcmeSettings, ForwardAuth, GatewaySettings, Route, RouteScheme, is_label_proxy};
+use proto::route::{AcmeSettings, ForwardAuth, GatewaySettings, LabelRoutes, Route, RouteScheme, is_label_proxy};
 use proto::spec::{Protocol, ServiceSpec};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +29,11 @@ impl Obstacles {
             Some(port) => find(&|spec| publishes(spec, port)).map(|key| format!("port {port} is published by {key}")),
         };
         let labels = match settings.labels {
-            false => Some("the gateway's setting `labels` is off".to_owned()),
-            true => find(&|spec| is_label_proxy(&spec.container.image)).map(|key| format!("labels are left to {key}")),
+            LabelRoutes::On => None,
+            LabelRoutes::Off => Some("the gateway's setting `labels` is off".to_owned()),
+            LabelRoutes::Auto => {
+                find(&|spec| is_label_proxy(&spec.container.image)).map(|key| format!("labels are left to {key}"))
+            }
         };
         Obstacles {
             labels,
@@ -122,8 +125,8 @@ fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute
 
 /// The container's port; 0 if the route needs none, or it is not known.
 pub fn port(state: &State, key: &ServiceKey, route: &Route) -> u16 {
-    let of_image = state.gateway().image_ports.get(key).filter(|_| route.port == 0 && route.port_from_image);
-    of_image.map_or(route.port, |known| known.port)
+    let of_image = state.gateway().image_ports.get(key).filter(|_| route.port_from_image);
+    of_image.map(|known| known.port).into_iter().chain([route.port]).filter(|port| *port > 0).min().unwrap_or(0)
 }
 
 /// A ready task of each service whose routes need a port that its present image has not been asked for.

@@ -7,13 +7,13 @@ use proto::v1;
 
 use super::Api;
 use crate::engine::State;
-use crate::engine::explain::route::{RouteVerdict, certificate, ready_tasks, route_verdict};
-use crate::engine::gateway::{Obstacles, port, routes};
+use crate::engine::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
+use crate::engine::gateway::{port, routes};
 
 impl Api {
     pub(super) fn gateway(&self, request: &v1::GetGatewayRequest) -> v1::GetGatewayResponse {
         let (state, host) = (self.present(), request.host.to_ascii_lowercase());
-        let obstacles = Obstacles::of(&state);
+        let all = AllRoutes::of(&state);
         let owner_of =
             |name: String| routes(&state).find(|(_, route)| route.claims().contains(&name)).map(|(key, _)| key);
         let owner = wildcard_of(&host).and_then(|wildcard| owner_of(host.clone()).or_else(|| owner_of(wildcard)));
@@ -23,7 +23,7 @@ impl Api {
         });
         let statuses = asked.filter_map(|(key, route)| {
             let rule = route.rule.parse().ok().filter(|rule: &Rule| host.is_empty() || rule.may_match_host(&host))?;
-            Some(self.route_status(&state, &obstacles, key, route, &rule))
+            Some(self.route_status(&state, &all, key, route, &rule))
         });
         let root =
             state.gateway().local_authority.as_ref().and_then(|root| self.sealer.unseal(state.blob(&root.chain)?).ok());
@@ -38,20 +38,20 @@ impl Api {
     fn route_status(
         &self,
         state: &State,
-        obstacles: &Obstacles,
+        all: &AllRoutes<'_>,
         key: &ServiceKey,
         route: &Route,
         rule: &Rule,
     ) -> v1::RouteStatus {
         let (now, own) = (self.clock.wall(), self.own_certificate(state, route));
-        let mut verdict = route_verdict(state, obstacles, key, route, now);
+        let mut verdict = route_verdict(state, all, key, route, now);
         if let Some(own) =
             own.as_ref().filter(|own| verdict.state == "ready" && (1..now.0).contains(&own.expires_at_unix_ms))
         {
             let cause = format!("the certificate in secret `{}` has expired", own.name);
             verdict = RouteVerdict { state: "degraded", cause, next: "replace its file and apply".to_owned() };
         }
-        let managed = route.certificate_names().into_iter().map(|name| {
+        let managed = all.managed_names(route).into_iter().map(|name| {
             let current = certificate(state, &name);
             let issuer = current.map_or("none", |c| if c.directory.is_some() { "acme" } else { "local" }).to_owned();
             v1::CertificateStatus { name, issuer, expires_at_unix_ms: current.map_or(0, |c| c.expires_at.0) }

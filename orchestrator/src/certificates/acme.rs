@@ -20,6 +20,8 @@ use crate::engine::certificates::{failure, renewal_time};
 use crate::engine::model::gateway::{AcmeOrder, GatewayChange, KeyAndChain, ManagedCertificate};
 
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.4).timeout(Duration::from_secs(180));
+/// After so many failures in a row, an order is begun anew.
+const INTERRUPTIONS_MAX: u32 = 3;
 /// One node that hangs must not stop all orders.
 const SPREAD_WITHIN: Duration = Duration::from_secs(15);
 
@@ -40,10 +42,16 @@ impl AcmeClient {
         let Err(error) = Box::pin(self.obtain(&name)).await else { return };
         tracing::warn!(name, %error, "ordering a certificate failed");
         // An order that was only interrupted may have been issued, and is worth continuing.
-        let is_interrupted = matches!(error.downcast_ref(), Some(Error::Other(_)));
+        let is_interrupted = match error.downcast_ref() {
+            Some(Error::Other(_) | Error::Timeout(_)) => true,
+            Some(Error::Api(problem)) => matches!(problem.status, Some(429 | 500..)),
+            _ => false,
+        };
         let message = error.to_string().replace("API error: ", "");
         let noted = self.store.update(&name, |current| {
-            current.order.take_if(|_| !is_interrupted || current.failure.is_some());
+            current.order.take_if(|_| {
+                !is_interrupted || current.failure.as_ref().is_some_and(|f| f.in_a_row >= INTERRUPTIONS_MAX)
+            });
             current.failure = Some(failure(current.failure.as_ref(), &message, self.store.clock.wall()));
         });
         let mut stored = noted.await;

@@ -85,11 +85,13 @@ struct Jobs {
 
 impl Jobs {
     async fn take(&mut self, store: &CertificateStore, name: &str, step: CertificateStep) -> Result<(), Failure> {
+        // A domain and its wildcard are proven by one TXT record.
+        let shares_record = |other: &String| other.trim_start_matches("*.") == name.trim_start_matches("*.");
         let job = match step {
             _ if self.running.contains_key(name) => return Ok(()),
             CertificateStep::IssueLocally => return local::issue(store, name).await,
             CertificateStep::Forget => return store.set(name, None).await,
-            _ if self.running.len() >= ORDERS_AT_ONCE => return Ok(()),
+            _ if self.running.len() >= ORDERS_AT_ONCE || self.running.keys().any(shares_record) => return Ok(()),
             CertificateStep::Order => tokio::spawn(Arc::clone(&self.acme).order(name.to_owned())),
             CertificateStep::FollowHints if self.hints_asked.contains_key(name) => return Ok(()),
             CertificateStep::FollowHints => {

@@ -29,7 +29,7 @@ pub struct Route {
     pub scheme: RouteScheme,
     /// The container's port; 0 for a route that only redirects or is refused.
     pub port: u16,
-    /// With port 0: use the lowest TCP port that the image exposes.
+    /// Use the lowest TCP port that the image exposes, if `port` is 0 or higher than that.
     pub port_from_image: bool,
     /// Speak HTTP/2 to the container. gRPC calls do so in any case.
     pub h2c: bool,

@@ -30,6 +30,7 @@ pub enum Middleware {
     StripPrefix(Vec<String>),
     RewritePath(RewritePath),
     Headers(HeaderChanges),
+    Cors(Cors),
     /// The smallest response to compress, in bytes.
     Compress(u64),
 }
@@ -87,12 +88,30 @@ pub struct HeaderChanges {
     pub response: BTreeMap<String, String>,
 }
 
+/// What pages of other origins may ask for. The gateway answers their preflight requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cors {
+    /// Such as `https://app.example.com`, or `*`.
+    pub origins: Vec<String>,
+    pub methods: Vec<String>,
+    pub headers: Vec<String>,
+    pub expose_headers: Vec<String>,
+    pub credentials: bool,
+    /// For how long a browser may cache a preflight's answer; 0 leaves it to the browser.
+    pub max_age_s: u32,
+}
+
 impl Middleware {
     pub const COMPRESS: Middleware = Middleware::Compress(1_024);
 
     pub fn add_prefix(prefix: &str) -> Middleware {
         let replacement = prefix.trim_end_matches('/').replace('$', "$$");
         Middleware::RewritePath(RewritePath { pattern: "^".to_owned(), replacement })
+    }
+
+    pub fn restricts_access(&self) -> bool {
+        matches!(self, Middleware::Allow(_) | Middleware::BasicAuth(_) | Middleware::ForwardAuth(_))
     }
 
     pub fn kind(&self) -> &'static str {
@@ -106,6 +125,7 @@ impl Middleware {
             Middleware::StripPrefix(_) => "strip_prefix",
             Middleware::RewritePath(_) => "rewrite_path",
             Middleware::Headers(_) => "headers",
+            Middleware::Cors(_) => "cors",
             Middleware::Compress(_) => "compress",
         }
     }
@@ -137,6 +157,9 @@ impl Middleware {
             Middleware::Headers(HeaderChanges { request, response }) => {
                 request.iter().chain(response).try_for_each(|(name, value)| header(name, value).map(drop))
             }
+            Middleware::Cors(cors) => [&cors.origins, &cors.methods, &cors.headers, &cors.expose_headers]
+                .iter()
+                .try_for_each(|list| header("cors", &list.concat()).map(drop)),
             Middleware::RateLimit(_)
             | Middleware::BodyLimit(_)
             | Middleware::RedirectToHttps(_)

@@ -8,10 +8,13 @@ use serde::{Deserialize, Serialize};
 use crate::middleware::{address_ranges, comma_list};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
-const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
+/// No browser trusts its certificates.
+pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 const VALUE_MAX_BYTES: usize = 16 << 10;
 
 const SWITCH: &[(&str, bool)] = &[("on", true), ("off", false)];
+const LABELS: &[(&str, LabelRoutes)] =
+    &[("auto", LabelRoutes::Auto), ("on", LabelRoutes::On), ("off", LabelRoutes::Off)];
 const LOGS: &[(&str, Option<AccessLogFormat>)] =
     &[("off", None), ("json", Some(AccessLogFormat::Json)), ("common", Some(AccessLogFormat::Common))];
 const CHALLENGES: &[(&str, ChallengeKind)] =
@@ -22,8 +25,7 @@ const CHALLENGES: &[(&str, ChallengeKind)] =
 pub struct GatewaySettings {
     pub http_port: Option<u16>,
     pub https_port: Option<u16>,
-    /// Serve the routes that come from other proxies' labels.
-    pub labels: bool,
+    pub labels: LabelRoutes,
     pub access_log: Option<AccessLogFormat>,
     /// Load balancers whose `X-Forwarded-*` or PROXY headers are believed.
     pub trusted_proxies: Vec<String>,
@@ -59,12 +61,22 @@ pub enum ChallengeKind {
     Dns,
 }
 
+/// Whether routes from other proxies' labels are served.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LabelRoutes {
+    /// Unless the cluster or the host has a proxy that may read them.
+    Auto,
+    On,
+    Off,
+}
+
 impl Default for GatewaySettings {
     fn default() -> Self {
         GatewaySettings {
             http_port: Some(80),
             https_port: Some(443),
-            labels: true,
+            labels: LabelRoutes::Auto,
             access_log: None,
             trusted_proxies: Vec::new(),
             proxy_protocol: false,
@@ -79,7 +91,7 @@ impl GatewaySettings {
         let entries = [
             ("http-port", self.http_port.map(|port| port.to_string())),
             ("https-port", self.https_port.map(|port| port.to_string())),
-            ("labels", word(SWITCH, self.labels)),
+            ("labels", word(LABELS, self.labels)),
             ("access-log", word(LOGS, self.access_log)),
             ("trusted-proxies", Some(self.trusted_proxies.join(",")).filter(|list| !list.is_empty())),
             ("proxy-protocol", word(SWITCH, self.proxy_protocol)),
@@ -115,7 +127,7 @@ impl GatewaySettings {
             _ if value.len() > VALUE_MAX_BYTES => return Err(format!("it is longer than {VALUE_MAX_BYTES} bytes")),
             ("http-port", _) => self.http_port = port()?,
             ("https-port", _) => self.https_port = port()?,
-            ("labels", _) => self.labels = choice(SWITCH, value)?,
+            ("labels", _) => self.labels = choice(LABELS, value)?,
             ("access-log", _) => self.access_log = choice(LOGS, value)?,
             ("proxy-protocol", _) => self.proxy_protocol = choice(SWITCH, value)?,
             ("trusted-proxies", _) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ConvertError;
 use crate::gateway::{CertificateSource, GatewayTable, ServiceRoute};
 use crate::route::{
-    AcmeChallenge, BasicAuth, ForwardAuth, GatewaySettings, HeaderChanges, Middleware, RateLimit, Redirect,
+    AcmeChallenge, BasicAuth, Cors, ForwardAuth, GatewaySettings, HeaderChanges, Middleware, RateLimit, Redirect,
     RewritePath, Route, RouteScheme, RouteSecret,
 };
 use crate::v1::{self, middleware::Kind};
@@ -43,6 +43,7 @@ mirror!(ForwardAuth { url: same, copy_headers: same });
 mirror!(Redirect { pattern: same, replacement: same, permanent: same });
 mirror!(RewritePath { pattern: same, replacement: same });
 mirror!(HeaderChanges { request: same, response: same });
+mirror!(Cors { origins: same, methods: same, headers: same, expose_headers: same, credentials: same, max_age_s: same });
 mirror!(GatewayTable { settings: via(settings_to, settings_from), routes: list, certificates: list, challenges: list });
 mirror!(ServiceRoute { service: message, route: message, auth_services: map });
 mirror!(CertificateSource { name: same, blobs: same });
@@ -80,6 +81,7 @@ impl From<&Middleware> for v1::Middleware {
             Middleware::StripPrefix(items) => Kind::StripPrefix(v1::MiddlewareValues { items: items.clone() }),
             Middleware::RewritePath(rewrite) => Kind::RewritePath(rewrite.into()),
             Middleware::Headers(changes) => Kind::Headers(changes.into()),
+            Middleware::Cors(cors) => Kind::Cors(cors.into()),
             Middleware::Compress(bytes) => Kind::Compress(*bytes),
         };
         v1::Middleware { kind: Some(kind) }
@@ -100,6 +102,7 @@ impl TryFrom<v1::Middleware> for Middleware {
             Kind::StripPrefix(values) => Middleware::StripPrefix(values.items),
             Kind::RewritePath(rewrite) => Middleware::RewritePath(rewrite.try_into()?),
             Kind::Headers(changes) => Middleware::Headers(changes.try_into()?),
+            Kind::Cors(cors) => Middleware::Cors(cors.try_into()?),
             Kind::Compress(bytes) => Middleware::Compress(bytes),
         })
     }

@@ -56,6 +56,8 @@ async fn answer(mut request: Request<Incoming>, at: SocketAddr, seen: Seen) -> i
         "/verify" => response.status(302).header("location", &request.headers()["x-forwarded-uri"]).body(full("")),
         "/echo" => response.body(request.into_body().boxed_unsync()),
         "/grpc" => {
+            // An answer before the request's end is followed by RST_STREAM, which older curl takes for an error.
+            request.collect().await.map_err(io::Error::other)?;
             let trailers = HeaderMap::from_iter([("grpc-status".parse().expect("a name"), 7.into())]);
             let frames = [Frame::data(Bytes::from(line)), Frame::trailers(trailers)];
             response.body(StreamBody::new(stream::iter(frames.map(Ok))).boxed_unsync())

@@ -8,6 +8,7 @@ mod clients;
 mod http2;
 mod labels;
 mod malformed;
+mod own_proxy;
 mod pebble;
 mod protection;
 mod routing;

@@ -46,6 +46,45 @@ fn another_project_gets_no_request_for_a_host_that_is_taken() {
 }
 
 #[test]
+fn a_router_without_entrypoints_opens_nothing_under_https() {
+    let site = |routers: &str| {
+        let labels =
+            Vec::from_iter(routers.split(' ').map(|label| format!("'traefik.http.routers.{label}'"))).join(", ");
+        let lan = "traefik.http.middlewares.lan.ipallowlist.sourcerange=192.0.2.1";
+        Site::of(routes("p", &format!("labels: [traefik.enable=true, {lan}, {labels}]")))
+    };
+    let rules = "all.rule=Host(`a.test`) part.rule=Host(`a.test`)&&Path(`/admin`)";
+    for (more, answer) in [
+        ("all.entrypoints=websecure part.middlewares=lan", " 403"),
+        ("all.tls=true part.middlewares=lan", " 403"),
+        ("all.tls=true part.middlewares=lan@file", " 503"),
+        ("all.tls=true part.tls.options=mutual@file", " 503"),
+        ("all.tls=true all.middlewares=lan", " 403"),
+        ("all.entrypoints=websecure all.middlewares=lan", " 403"),
+        ("part.entrypoints=web part.middlewares=lan", " 404"),
+        ("all.priority=1", " 200"),
+    ] {
+        site(&format!("{rules} {more}")).check("https://a.test/admin", &[answer]);
+    }
+}
+
+#[test]
+fn other_origins_are_allowed_by_name() {
+    let site = Site::new(&[
+        "host: a.test, cors: {origins: 'https://App.test:443', methods: [put, DELETE], credentials: true, max_age: 1m}",
+        "host: b.test, method: GET, cors: {origins: '*'}",
+    ]);
+    let (from, allowed) = ("-H 'Origin: https://app.test'", "access-control-allow-origin: https://app.test\r");
+    let preflight = format!("{from} -X OPTIONS -H 'Access-Control-Request-Method: PUT' https://a.test/");
+    site.check(&preflight, &[" 200", allowed, "allow-methods: PUT, DELETE", "max-age: 60", "!task"]);
+    site.check(&format!("{from} -X OPTIONS https://a.test/"), &["task", allowed, "credentials: true", "vary: origin"]);
+    site.check("-H 'Origin: https://app.test.evil.test' https://a.test/", &["task", "!allow-origin"]);
+    site.check(&format!("{from} https://b.test/"), &["allow-origin: *"]);
+    site.check(&preflight.replace("a.test", "b.test"), &[" 200", "allow-headers: content-type", "!task"]);
+    site.check(&format!("{from} -X OPTIONS https://b.test/"), &[" 404"]);
+}
+
+#[test]
 fn tasks_take_turns_unless_a_cookie_names_one() {
     let site = Site::new(&["host: a.test", "host: s.test, sticky: true"]);
     assert_eq!(site.curl("https://a.test/[1-6]").matches("task 127.0.0.2").count(), 3);

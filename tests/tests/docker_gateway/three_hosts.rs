@@ -201,6 +201,13 @@ while [ -e config ] && [ ! -e go ]; do sleep 0.1; done
         let values = Vec::from_iter(calls.lines().map(|call| call.rsplit(' ').next()));
         assert!(values.len() >= 3 && values.iter().all(|v| *v == values[0]), "the same order went on: {calls}");
         self.start(killed);
+        // Neither a host below the wildcard nor one with a secret gets a certificate of its own.
+        self.first().apply(&self.chat(
+            "host: ['*.apps.test', b.apps.test]}, {host: own.test, certificate: tls, key: key}, {host: own.test, path: /api",
+        ));
+        self.until_served(0, "root.pem", "https://b.apps.test/", " 200");
+        self.until_served(0, "tls.pem", "https://own.test/api", " 200");
+        assert_has(&self.ctl("get routes"), &["!pending"]);
     }
 
     fn start(&self, at: usize) {
@@ -241,6 +248,7 @@ while [ -e config ] && [ ! -e go ]; do sleep 0.1; done
         self.until_served(0, "root.pem", &page, "service=\"shop/web:8080@wherry\"");
         self.ctl("stop shop/web --no-wait");
         self.until_served(0, "root.pem", "https://shop.test/", " 503");
+        assert_has(&self.pebble.read("log"), &["shop.test", "!b.apps.test", "!own.test"]);
         self.until_explained("shop.test", "no task of shop/web is ready");
         ["shop", "chat"].iter().for_each(|name| _ = self.ctl(&format!("delete project {name} --yes --no-wait")));
         eventually("the ports are free", || self.first().net.sh("ss -Hltn 'sport = 80 or sport = 443'").is_empty());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::route::rule::{host_name, path};
 use proto::route::{
-    BasicAuth, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, Route, RouteScheme, RouteSecret,
+    BasicAuth, Cors, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, Route, RouteScheme, RouteSecret,
 };
 use proto::spec::{BlobKind, Protocol, ServiceSpec};
 
@@ -12,6 +12,10 @@ use super::super::tree::Value;
 use super::super::words;
 use super::context::{Context, Field, Fields};
 use super::{Declared, blobs};
+
+/// It has neither the method nor the headers of the request that it asks about.
+const PREFLIGHT: &str =
+    "Method(`OPTIONS`) && HeaderRegexp(`origin`, ``) && HeaderRegexp(`access-control-request-method`, ``)";
 
 pub fn routes(cx: &mut Context<'_>, field: &Field<'_>, spec: &ServiceSpec, declared: &Declared<'_>) -> Vec<Route> {
     let numbered = one_or_more(cx, field).into_iter().zip(1..);
@@ -90,20 +94,28 @@ fn condition(cx: &mut Context<'_>, keys: &mut Fields<'_>, prefix: &str) -> (Stri
         Vec::from_iter(hosts.iter().filter_map(|f| cx.word(f, "a host name", |scalar| host_name(&scalar.text))));
     let mut parts = vec![matcher("Host", &hosts)];
     parts.extend((!prefix.is_empty()).then(|| format!("(Path(`{prefix}`) || PathPrefix(`{prefix}/`))")));
-    parts.extend(keys.take("method").map(|f| matcher("Method", &texts(cx, &f))));
-    parts.extend(headers(cx, keys, "match_headers").into_iter().map(|(name, value)| matcher("Header", &[name, value])));
+    let mut conditions = Vec::from_iter(keys.take("method").map(|f| matcher("Method", &texts(cx, &f))));
+    conditions
+        .extend(headers(cx, keys, "match_headers").into_iter().map(|(name, value)| matcher("Header", &[name, value])));
+    let count = parts.len() + conditions.len();
+    if keys.has("cors") && !conditions.is_empty() {
+        conditions = vec![format!("({} || {PREFLIGHT})", conditions.join(" && "))];
+    }
+    parts.extend(conditions);
     let is_exact = hosts.iter().all(|host| !host.starts_with('*'));
-    (parts.join(" && "), (prefix.len() * 100 + parts.len() * 2 + usize::from(is_exact)) as i64)
+    (parts.join(" && "), (prefix.len() * 100 + count * 2 + usize::from(is_exact)) as i64)
 }
 
 /// The cheapest refusal comes first.
 fn protections(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Middleware> {
     type Read = fn(&mut Context<'_>, &Field<'_>) -> Option<Middleware>;
-    let readers: [(&str, Read); 6] = [
+    let readers: [(&str, Read); 7] = [
         ("allow", |cx, f| Some(Middleware::Allow(texts(cx, f)))),
         ("rate_limit", |cx, f| {
             cx.word(f, "a rate", |s| rate(&s.text).ok_or("write it as 10/s, 100/m or 5/10m".to_owned()))
         }),
+        // A preflight carries no password.
+        ("cors", cors),
         ("basic_auth", |cx, f| Some(Middleware::BasicAuth(BasicAuth { users: texts(cx, f), ..BasicAuth::default() }))),
         ("forward_auth", forward_auth),
         ("max_body", |cx, f| cx.word(f, "a size", |scalar| words::bytes(&scalar.text)).map(Middleware::BodyLimit)),
@@ -137,6 +149,41 @@ fn rate(text: &str) -> Option<Middleware> {
     let period_ms = words::duration_ms(period).or_else(|_| words::duration_ms(&format!("1{period}"))).ok()?;
     let average = words::whole(count)?;
     Some(Middleware::RateLimit(RateLimit { average, period_ms, burst: average }))
+}
+
+fn cors(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
+    let mut keys = cx.map_or(field, "a map such as {origins: ['https://app.example.com']}")?;
+    let origins = keys.take("origins").map(|f| one_or_more(cx, &f)).unwrap_or_default();
+    if origins.is_empty() {
+        cx.problem(
+            field.at,
+            format!("`{}` has no `origins`", field.path),
+            "write `origins: [https://app.example.com]`",
+        );
+    }
+    let credentials = is_on(cx, &mut keys, "credentials");
+    let origins = origins.iter().filter_map(|f| cx.word(f, "an origin", |s| origin(&s.text, credentials))).collect();
+    let [methods, headers, expose_headers] =
+        ["methods", "headers", "expose_headers"].map(|key| keys.take(key).map(|f| texts(cx, &f)));
+    let methods = methods.iter().flatten().map(|method| method.to_ascii_uppercase()).collect();
+    let (headers, expose_headers) =
+        (headers.unwrap_or_else(|| vec!["content-type".to_owned()]), expose_headers.unwrap_or_default());
+    let max_age_ms = keys.take("max_age").and_then(|f| cx.duration_ms(&f)).unwrap_or(0);
+    let max_age_s = u32::try_from(max_age_ms / 1_000).unwrap_or(u32::MAX);
+    keys.finish(cx, &[]);
+    Some(Middleware::Cors(Cors { origins, methods, headers, expose_headers, credentials, max_age_s }))
+}
+
+/// As browsers send it: in lower case, and without the scheme's usual port.
+fn origin(text: &str, with_credentials: bool) -> Result<String, String> {
+    match text.to_ascii_lowercase().split_once("://") {
+        None if text == "*" && with_credentials => Err("browsers refuse `*` with `credentials`; name each".to_owned()),
+        None if text == "*" => Ok(text.to_owned()),
+        Some((scheme, host)) if !host.contains(['/', '*']) => {
+            Ok(format!("{scheme}://{}", host.trim_end_matches(if scheme == "https" { ":443" } else { ":80" })))
+        }
+        _ => Err("write it as https://app.example.com, without a path or a wildcard; or \"*\" for all".to_owned()),
+    }
 }
 
 fn forward_auth(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {

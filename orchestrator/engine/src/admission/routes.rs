@@ -2,7 +2,7 @@
 
 use proto::id::{ServiceKey, ServiceName};
 use proto::route::rule::ANY_HOST;
-use proto::route::{ROUTES_PER_SERVICE_MAX, Route, is_local_name};
+use proto::route::{LabelRoutes, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name};
 use proto::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ fn field(service: &ServiceName, route: &Route) -> String {
 }
 
 pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
-    problems.extend(taken_port(state, spec));
+    problems.extend(taken_port(state, spec).or_else(|| taken_labels(state, spec)));
     if routes_of(spec).next().is_none() {
         return;
     }
@@ -77,6 +77,28 @@ fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProble
     }
 }
 
+/// Other projects' routes for public names. Labels count once ACME is on: before, they may be waiting for their proxy.
+fn public_routes<'a>(state: &'a State, spec: &ProjectSpec) -> impl Iterator<Item = (&'a ServiceKey, &'a Route)> {
+    let counts_labels = state.gateway().settings.acme.directory.is_some() && Obstacles::of(state).labels.is_none();
+    routes(state).filter(move |(key, route)| {
+        key.project != spec.name
+            && (counts_labels || !route.from_labels)
+            && !route.claims().iter().all(|host| is_local_name(host))
+    })
+}
+
+/// A proxy that reads labels would end the gateway's routes from labels.
+fn taken_labels(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
+    let (proxy, _) = spec.services.iter().find(|(_, service)| is_label_proxy(&service.container.image))?;
+    let gives_way = state.gateway().settings.labels == LabelRoutes::Auto;
+    let (user, _) = public_routes(state, spec).find(|(_, route)| gives_way && route.from_labels)?;
+    Some(problem(
+        &format!("services.{proxy}.image"),
+        &format!("the gateway serves `{user}` by its labels, and would leave them to this proxy"),
+        "`ctl gateway settings labels=on` keeps them with the gateway, `labels=off` gives them up",
+    ))
+}
+
 /// The gateway gives its ports up to a service, but not while it serves a public site of another project.
 fn taken_port(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
     let settings = &state.gateway().settings;
@@ -84,8 +106,7 @@ fn taken_port(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
         let (name, _) = spec.services.iter().find(|(_, service)| publishes(service, port))?;
         (!state.services().any(|service| publishes(&service.spec, port))).then_some((port, name))
     })?;
-    let is_public = |route: &Route| !route.from_labels && !route.claims().iter().all(|host| is_local_name(host));
-    let (user, _) = routes(state).find(|(key, route)| key.project != spec.name && is_public(route))?;
+    let (user, _) = public_routes(state, spec).next()?;
     let message = format!("port {port} is used by the gateway for `{user}`");
     Some(problem(
         &format!("services.{service}.ports"),

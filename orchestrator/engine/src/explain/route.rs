@@ -3,9 +3,10 @@
 use proto::id::ServiceKey;
 use proto::revision::Wall;
 use proto::route::{Route, wildcard_of};
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::certificates::directory;
-use crate::gateway::Obstacles;
+use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
+use crate::gateway::{Obstacles, routes};
 use crate::model::gateway::ManagedCertificate;
 use crate::state::State;
 use crate::words::span;
@@ -15,6 +16,42 @@ pub struct RouteVerdict {
     pub state: &'static str,
     pub cause: String,
     pub next: String,
+}
+
+/// What the verdict on one route needs to know of the others.
+#[derive(Debug)]
+pub struct AllRoutes<'a> {
+    obstacles: Obstacles,
+    hosts_with_secret: BTreeSet<String>,
+    /// Projects may share a host while another proxy reads their labels, and still do when it is gone.
+    by_host: BTreeMap<String, BTreeSet<&'a ServiceKey>>,
+}
+
+impl<'a> AllRoutes<'a> {
+    pub fn of(state: &'a State) -> AllRoutes<'a> {
+        let (obstacles, mut by_host) = (Obstacles::of(state), BTreeMap::<_, BTreeSet<_>>::new());
+        for (key, route) in routes(state).filter(|(_, route)| obstacles.to(route).is_none()) {
+            route.claims().into_iter().for_each(|host| _ = by_host.entry(host).or_default().insert(key));
+        }
+        AllRoutes { obstacles, hosts_with_secret: hosts_with_secret(state), by_host }
+    }
+
+    /// The route's names whose certificates the cluster gets.
+    pub fn managed_names(&self, route: &Route) -> Vec<String> {
+        route.certificate_names().into_iter().filter(|name| !self.hosts_with_secret.contains(name)).collect()
+    }
+
+    fn conflict(&self, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
+        route.claims().iter().find_map(|host| {
+            let other = self.by_host.get(host)?.iter().find(|other| other.project != key.project)?;
+            let cause = format!("{other} has a route for {host} too, and a host serves only one project");
+            Some(verdict(
+                "degraded",
+                &cause,
+                "nothing, until both services are in one project, or one has another host",
+            ))
+        })
+    }
 }
 
 fn verdict(state: &'static str, cause: &str, next: &str) -> RouteVerdict {
@@ -35,8 +72,8 @@ pub fn certificate<'a>(state: &'a State, name: &str) -> Option<&'a ManagedCertif
 }
 
 /// The gravest thing that is wrong with it.
-pub fn route_verdict(state: &State, obstacles: &Obstacles, key: &ServiceKey, route: &Route, now: Wall) -> RouteVerdict {
-    if let Some(why) = obstacles.to(route) {
+pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route: &Route, now: Wall) -> RouteVerdict {
+    if let Some(why) = all.obstacles.to(route) {
         return verdict("inactive", why, "nothing, until that changes; see `ctl gateway settings`");
     } else if let Some(why) = &route.refused {
         return verdict("refused", why, "requests get 503 until the labels are corrected and applied");
@@ -53,9 +90,10 @@ pub fn route_verdict(state: &State, obstacles: &Obstacles, key: &ServiceKey, rou
     let found = unready(key)
         .filter(|_| route.port != 0 || route.port_from_image)
         .or_else(|| route.forward_auths().find_map(of_auth));
-    let names = if obstacles.https.is_none() { route.certificate_names() } else { Vec::new() };
+    let names = if all.obstacles.https.is_none() { all.managed_names(route) } else { Vec::new() };
     found
-        .or_else(|| of_image(state, key).filter(|_| route.port_from_image))
+        .or_else(|| of_image(state, key).filter(|_| route.port == 0 && route.port_from_image))
+        .or_else(|| all.conflict(key, route))
         .or_else(|| of_nodes(state, key, route))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
         .unwrap_or_else(|| verdict("ready", "", "nothing; it is in the desired state"))
@@ -89,6 +127,10 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
         return Some(verdict("pending", &format!("{name} has no certificate yet"), "the leader issues one"));
     };
     let wanted = directory(&state.gateway().settings.acme, name)?;
+    if is_kept_from_staging(wanted, current) {
+        let cause = format!("the certificate for {name} is kept, but not renewed, while `acme` is letsencrypt-staging");
+        return Some(verdict("degraded", &cause, "nothing, until `ctl gateway settings acme=letsencrypt`"));
+    }
     let is_renewal = current.directory.as_ref() == Some(wanted);
     let Some(failure) = &current.failure else {
         let cause = format!("the certificate for {name} is being ordered from {wanted}");

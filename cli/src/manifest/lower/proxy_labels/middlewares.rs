@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::route::{BasicAuth, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, RewritePath};
+use proto::route::{BasicAuth, Cors, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, RewritePath};
 
 use super::options::{Options, Refusal};
 use crate::manifest::words::duration_ms;
@@ -111,5 +111,24 @@ fn headers(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal> {
             permanent: true,
         })),
     };
-    Ok(redirect.into_iter().chain([Middleware::Headers(HeaderChanges { request, response })]).collect())
+    // The setting `trusted-proxies` decides whose word on host and scheme counts.
+    options.accept("sslproxyheaders.x-forwarded-proto", &["https"]);
+    options.accept("hostsproxyheaders", &["x-forwarded-host"]);
+    options.accept("sslforcehost", &["false"]);
+    let changes = Middleware::Headers(HeaderChanges { request, response });
+    Ok(redirect.into_iter().chain([changes]).chain(cors(options)?).collect())
+}
+
+fn cors(options: &mut Options<'_>) -> Result<Option<Middleware>, Refusal> {
+    // `Vary` is always sent.
+    options.flag("addvaryheader");
+    let cors = Cors {
+        origins: options.list("accesscontrolalloworiginlist"),
+        methods: options.list("accesscontrolallowmethods"),
+        headers: options.list("accesscontrolallowheaders"),
+        expose_headers: options.list("accesscontrolexposeheaders"),
+        credentials: options.flag("accesscontrolallowcredentials"),
+        max_age_s: options.number("accesscontrolmaxage")?.unwrap_or(0),
+    };
+    Ok((cors != Cors::default()).then_some(Middleware::Cors(cors)))
 }

@@ -21,15 +21,8 @@ use options::{Label, Refusal};
 /// What one service says to proxies.
 struct Labelled {
     labels: Vec<Label>,
-    lowest_port: Option<u16>,
-}
-
-impl Labelled {
-    fn default_port(&self, route: &mut Route) {
-        if route.port == 0 {
-            (route.port, route.port_from_image) = (self.lowest_port.unwrap_or(0), self.lowest_port.is_none());
-        }
-    }
+    /// Of `ports` and `expose`.
+    ports: BTreeSet<u16>,
 }
 
 /// A route as far as it was understood.
@@ -62,7 +55,7 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
             cx.remark(at, format!("the gateway makes no routes from these labels: {why}"));
             labels.clear();
         }
-        labelled.push(Labelled { labels, lowest_port: known_ports(&service.spec).pop_first() });
+        labelled.push(Labelled { labels, ports: known_ports(&service.spec) });
     }
     let mut findings = Findings::default();
     traefik::read(&labelled, &mut findings);
@@ -71,10 +64,13 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
 }
 
 fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: Findings<'_>, services: &mut [Service]) {
-    routes.retain(|found| {
-        let fault = found.route.rule.parse::<Rule>().err();
-        fault.map(|why| _ = unclear.entry(found.service).or_insert(found.label.refusal(&why))).is_none()
-    });
+    for Found { service, route, label, .. } in &mut routes {
+        if let Err(why) = route.rule.parse::<Rule>() {
+            unclear.entry(*service).or_insert(label.refusal(&why));
+            (route.rule, route.priority) = (host_matchers(&route.rule), i64::MIN);
+        }
+    }
+    routes.retain(|found| !found.route.rule.is_empty());
     notices.into_iter().for_each(|(at, text)| cx.notice(at, text));
     for (service, Refusal { at, why }) in &unclear {
         cx.notice(*at, format!("all routes to `{}` are refused: {why}", services[*service].name));
@@ -91,11 +87,17 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
             cx.notice(*at, format!("route `{}` is refused: {why}", route.name));
         }
         if let Some(Refusal { why, .. }) = refusal.or_else(|| unclear.get(&service).cloned()) {
-            let Route { name, rule, priority, scheme, .. } = route;
-            route = Route { name, rule, priority, scheme, refused: Some(why), ..Route::default() };
+            let Route { name, rule, priority, scheme, domains, .. } = route;
+            route = Route { name, rule, priority, scheme, domains, refused: Some(why), ..Route::default() };
         }
         services[service].spec.routes.extend(route.check().ok().map(|_| Route { from_labels: true, ..route }));
     }
+}
+
+/// What is left of a rule that cannot be read, so that its hosts are listed and answer 503.
+fn host_matchers(rule: &str) -> String {
+    let matchers = rule.match_indices("Host(").take(16).filter_map(|(at, _)| rule[at..].split_inclusive(')').next());
+    Vec::from_iter(matchers.filter(|matcher| matcher.parse::<Rule>().is_ok())).join(" || ")
 }
 
 /// Each gets a row in `ctl check`.

@@ -49,6 +49,11 @@ impl<'a> Options<'a> {
         }
     }
 
+    /// Whether a key is this word, or begins with it and a dot.
+    pub fn has(&self, word: &str) -> bool {
+        self.labels.keys().any(|key| key.split('.').next() == Some(word))
+    }
+
     pub fn take(&mut self, key: &str) -> Option<&'a Label> {
         self.labels.remove(key)
     }

@@ -45,6 +45,11 @@ pub(super) fn read<'a>(service: usize, labelled: &'a Labelled, findings: &mut Fi
                 continue;
             }
         };
+        if label.key == "VIRTUAL_HOST" && labelled.labels.iter().all(|label| label.key != "VIRTUAL_PORT") {
+            let text =
+                format!("requests go to port {}, whatever the image exposes; VIRTUAL_PORT names another", route.port);
+            findings.notices.push((label.at, text));
+        }
         findings.routes.push(Found { service, route, label, refusal: options.finish().and(read).err() });
     }
 }
@@ -85,7 +90,7 @@ fn nginx_proxy(label: &Label, service: &Labelled, options: &mut Options<'_>, rou
         (Some(_), true) => RouteScheme::Both,
         (Some(_), false) => RouteScheme::Https,
     };
-    route.port = options.number("virtual_port")?.unwrap_or(0);
-    service.default_port(route);
+    let only_port = service.ports.first().filter(|_| service.ports.len() == 1);
+    route.port = options.number("virtual_port")?.or(only_port.copied()).unwrap_or(80);
     Ok(())
 }

@@ -27,6 +27,10 @@ struct Definition<'a> {
 pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
     let mut all = Definitions::default();
     services.iter().enumerate().for_each(|(index, service)| all.add(index, service, findings));
+    let routers = Vec::from_iter(all.0.iter().filter(|((kind, _), _)| kind == "http.routers").map(|(_, d)| &d.options));
+    let all_are_bare = routers.iter().all(|router| !router.has("tls") && !router.has("entrypoints"));
+    let rules_with_tls =
+        BTreeSet::from_iter(routers.iter().filter(|r| r.has("tls")).filter_map(|r| (*r).clone().text("rule")));
     for ((kind, name), definition) in &all.0 {
         let (Some(protocol), Some(&service)) = (kind.strip_suffix(".routers"), definition.owners.first()) else {
             continue;
@@ -52,8 +56,24 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
         let mut found = Found { service, route, label, refusal: None };
         let shared = (definition.owners.len() > 1).then(|| label.refusal("several services define this router"));
         found.refusal = all.router(protocol, options, services, &mut found).err().or(shared);
+        let is_bare = found.route.scheme == RouteScheme::Http && !definition.options.has("entrypoints");
+        if is_bare && all_are_bare {
+            found.route.scheme = RouteScheme::Both;
+        } else if is_bare && !rules_with_tls.contains(&label.value) {
+            findings.notices.push((label.at, choose_scheme(&mut found)));
+        }
         findings.routes.push(found);
     }
+}
+
+/// A router without entrypoints and `tls` gets HTTPS only if Traefik's unseen file turns TLS on for all. Beside routers
+/// that differ, it gets HTTPS here if it protects something. Returns a notice.
+fn choose_scheme(Found { route, refusal, .. }: &mut Found<'_>) -> String {
+    let protects = refusal.is_some() || route.middlewares.iter().any(Middleware::restricts_access);
+    let (scheme, words) =
+        if protects { (RouteScheme::Both, "HTTP and HTTPS") } else { (RouteScheme::Http, "HTTP only") };
+    route.scheme = scheme;
+    format!("route `{:.100}` names no `entrypoints`, and is taken to mean {words}", route.name)
 }
 
 impl<'a> Definitions<'a> {
@@ -62,8 +82,8 @@ impl<'a> Definitions<'a> {
             |label: &'a Label| Some((label.key.to_ascii_lowercase().strip_prefix("traefik.")?.to_owned(), label));
         let labels = Vec::from_iter(service.labels.iter().filter_map(below));
         match (labels.iter().rfind(|(key, _)| key == "enable"), labels.first()) {
-            (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("true") => {}
-            (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("false") => return,
+            (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("true") || enable.value == "1" => {}
+            (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("false") || enable.value == "0" => return,
             (_, first) => {
                 let text = "Traefik labels become routes only with `traefik.enable=true`";
                 return findings.notices.extend(first.map(|(_, label)| (label.at, text.to_owned())));
@@ -115,7 +135,10 @@ impl<'a> Definitions<'a> {
             found.service = definition.owners.first().copied().unwrap_or(found.service);
             load_balancer(definition, &mut found.route)?;
         }
-        services[found.service].default_port(&mut found.route);
+        if found.route.port == 0 {
+            found.route.port = services[found.service].ports.first().copied().unwrap_or(0);
+            found.route.port_from_image = true;
+        }
         options.finish()
     }
 
@@ -167,12 +190,9 @@ fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refus
             route.domains.push(host_name(&name).map_err(|why| label.refusal(&why))?);
         }
     }
-    let signs_of_tls = [
-        options.accept("tls", &[""]),
-        options.flag("tls"),
-        options.take("tls.certresolver").is_some(),
-        !route.domains.is_empty(),
-    ];
+    let is_switched_on = options.accept("tls", &[""]) || options.flag("tls");
+    let has_tls = is_switched_on || options.has("tls") || !route.domains.is_empty();
+    options.take("tls.certresolver");
     let label = options.take("entrypoints");
     let names = label.map(|label| comma_list(&label.value.to_ascii_lowercase())).unwrap_or_default();
     let [secure, plain] = [&SECURE_ENTRYPOINTS[..], &PLAIN_ENTRYPOINTS]
@@ -182,7 +202,7 @@ fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refus
     }
     route.scheme = match (secure, plain) {
         _ if route.scheme == RouteScheme::Passthrough => route.scheme,
-        _ if signs_of_tls.contains(&true) => RouteScheme::Https,
+        _ if has_tls => RouteScheme::Https,
         (0, _) => RouteScheme::Http,
         (_, 0) => RouteScheme::Https,
         _ => RouteScheme::Both,
