@@ -13,10 +13,15 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
     out
 }
 
-/// 16 hexadecimal digits over a value's canonical JSON: maps are ordered, so equal values hash equally.
-pub fn short_hash<T: Serialize>(value: &T) -> String {
+/// The first 64 bits of the SHA-256 of a value's canonical JSON: maps are ordered, so equal values hash equally.
+pub fn hash_u64<T: Serialize>(value: &T) -> u64 {
     let json = serde_json::to_vec(value).expect("vocabulary types have string keys and no failing serializer");
-    sha256_hex(&json)[..16].to_owned()
+    u64::from_be_bytes(*Sha256::digest(json).first_chunk().expect("it has 32 bytes"))
+}
+
+/// [`hash_u64`] in 16 hexadecimal digits.
+pub fn short_hash<T: Serialize>(value: &T) -> String {
+    format!("{:016x}", hash_u64(value))
 }
 
 /// Compares two byte strings in constant time; only their lengths can leak.

@@ -37,7 +37,7 @@ use super::type_config::{Entry, LogId, StorageError, StorageIoError};
 use crate::disk;
 
 /// Bytes of the page cache: the log is read from memory (`recent`), so it may be small.
-const CACHE_BYTES: usize = 16 << 20;
+const CACHE_BYTES: usize = 2 << 20;
 /// How long to wait for a previous `LogStore` in this process to release the database.
 const LOCK_PATIENCE: Duration = Duration::from_secs(3);
 

@@ -4,7 +4,7 @@
 //! writers, which go on to the next one under the same request id until they know the outcome.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use tests::crowd::node;
 use tests::docker::amount;
 use tests::lab::Lab;
 use tests::sim::rng::Rng;
-use tests::site::{PATIENCE, client_id, until};
+use tests::site::{PATIENCE, until};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -42,6 +42,8 @@ pub struct Registers {
     histories: Mutex<[Vec<Operation>; REGISTERS]>,
     reads: AtomicUsize,
     writes: AtomicUsize,
+    /// Of request ids. The writers keep their ids from round to round: a server remembers 10 000 clients.
+    sequence: AtomicU64,
 }
 
 impl Registers {
@@ -86,7 +88,7 @@ impl Clients {
             for is_pipelined in [false, true] {
                 let servers = (0..3).map(|next| lab.connection((at + next) % 3)).collect();
                 let rng = Rng::new(rng.range(0, 1 << 32));
-                let writer = Writer { registers: registers.clone(), servers, client: client_id(), sequence: 0, rng };
+                let writer = Writer { registers: registers.clone(), servers, client: tasks.len() as u64, rng };
                 tasks.spawn(writer.run(is_pipelined, rest, stop.clone()));
             }
         }
@@ -120,7 +122,6 @@ struct Writer {
     /// Its own host's first.
     servers: Vec<ControlClient<Channel>>,
     client: u64,
-    sequence: u64,
     rng: Rng,
 }
 
@@ -149,14 +150,14 @@ impl Writer {
     }
 
     fn next(&mut self, compares: bool) -> PendingWrite {
-        self.sequence += 1;
+        let sequence = self.registers.sequence.fetch_add(1, Ordering::Relaxed) + 1;
         let register =
             if compares && self.rng.chance(700) { 0 } else { self.rng.range(1, REGISTERS as u64 - 1) as usize };
         let seen = self.registers.histories.lock().expect("no panic")[register].last().map_or(0, |op| op.version);
         let request = v1::LabelNodeRequest {
-            request: Some(v1::RequestId { client: self.client, sequence: self.sequence }),
+            request: Some(v1::RequestId { client: self.client, sequence }),
             node: node(register),
-            set: [(LABEL.to_owned(), format!("{:x}-{}", self.client, self.sequence))].into(),
+            set: [(LABEL.to_owned(), sequence.to_string())].into(),
             remove: Vec::new(),
             expected_revision: compares.then_some(seen),
         };

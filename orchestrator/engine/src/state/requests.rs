@@ -4,7 +4,7 @@
 //! has most, so a flood of ids pushes out only its own.
 
 use imbl::{OrdMap, OrdSet, Vector};
-use proto::digest::short_hash;
+use proto::digest::hash_u64;
 use proto::id::RequestId;
 use proto::limits::{CLIENT_SESSIONS_KEPT, EVICTED_SESSIONS_KEPT, OUTCOMES_PER_SESSION_KEPT};
 use serde::{Deserialize, Serialize};
@@ -50,10 +50,6 @@ struct Session {
     outcomes: Vec<(u64, u64, Arc<Outcome>)>,
 }
 
-fn hash(value: &impl Serialize) -> u64 {
-    u64::from_str_radix(&short_hash(value), 16).unwrap_or_default()
-}
-
 /// Hashes what the caller asked for. What a server adds, such as a nonce, differs in a retry and must be left out.
 fn content(command: &Command) -> u64 {
     match command {
@@ -75,10 +71,10 @@ fn content(command: &Command) -> u64 {
         | Command::ConfigureCluster { .. }
         | Command::ChangeGateway { .. }
         | Command::Recover { .. }
-        | Command::ChangeVolume { .. } => hash(command),
-        Command::PutBlob { digest, .. } => hash(digest),
-        Command::Rebalance { .. } => hash(&"rebalance"),
-        Command::BeginKeyRotation { .. } => hash(&"rotate"),
+        | Command::ChangeVolume { .. } => hash_u64(command),
+        Command::PutBlob { digest, .. } => hash_u64(digest),
+        Command::Rebalance { .. } => hash_u64(&"rebalance"),
+        Command::BeginKeyRotation { .. } => hash_u64(&"rotate"),
         _ => 0,
     }
 }
@@ -91,7 +87,7 @@ impl Request {
     }
 
     fn of(who: &str, id: RequestId, content: u64) -> Request {
-        Request { id, caller: hash(&who), session: hash(&(who, id.client)), content }
+        Request { id, caller: hash_u64(&who), session: hash_u64(&(who, id.client)), content }
     }
 }
 
