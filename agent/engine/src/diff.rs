@@ -147,8 +147,15 @@ fn cancel(assignment: &Assignment, task: &TaskMemory) -> Option<Action> {
 
 /// Whether an old container in the same slot must be removed first. A draining one may run alongside its successor.
 fn is_blocked(set: &AssignmentSet, assignment: &Assignment, observed: &Observed) -> bool {
+    // After a restore the cluster keeps containers that it does not know, and may assign their predecessors.
+    let shares_data = |c: &Container| {
+        !set.tasks.contains_key(&c.task) && c.state.needs_stop() && assignment.container.written().is_some()
+    };
     observed.containers().any(|c| {
-        c.task != assignment.task && c.slot == assignment.slot && c.service == assignment.service && must_go(set, c)
+        c.task != assignment.task
+            && c.slot == assignment.slot
+            && c.service == assignment.service
+            && (must_go(set, c) || shares_data(c))
     })
 }
 

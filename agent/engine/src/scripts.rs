@@ -42,6 +42,15 @@ fn made_for(words: &[&str]) -> Assignment {
                 let hook = Hook { command: vec!["/warm".into()], ..Hook::default() };
                 Arc::make_mut(&mut made.container).hooks.post_start.push(hook);
             }
+            _ if *option == "writes" => {
+                let mount = proto::spec::Mount {
+                    source: proto::spec::MountSource::Anonymous,
+                    target: "/data".into(),
+                    read_only: false,
+                    selinux: None,
+                };
+                Arc::make_mut(&mut made.container).mounts.push(mount);
+            }
             _ if *option == "image-check" => made.health = HealthSpec::FromImage,
             _ => panic!("unknown option {option}"),
         }
@@ -708,6 +717,20 @@ fn absence_never_removes_and_a_verdict_does() {
          > stranger c9: remove c9
          ok c9
          list",
+    );
+}
+
+#[test]
+fn nothing_starts_on_the_data_of_an_unknown_container() {
+    check_script(
+        "plant c9 t9 db.1 running
+         run t1 db.1 writes
+         list
+         at 100000
+         exit c9 0
+         list
+         > t1 prepare shop-db-1
+         > t1 says #1 preparing",
     );
 }
 

@@ -151,7 +151,7 @@ fn next_with_container(
             Effective::None | Effective::Check(_) => NextStep::Rest,
         },
         ContainerState::Exited(_) if memory.finished => NextStep::Rest,
-        ContainerState::Created if blocked => NextStep::Rest,
+        ContainerState::Created | ContainerState::Exited(_) if blocked => NextStep::Rest,
         ContainerState::Created | ContainerState::Exited(_) => match memory.retry_at.filter(|at| now < *at) {
             Some(at) => NextStep::Wait(at),
             None => NextStep::Do(Step::Start { container: container.id.clone() }),

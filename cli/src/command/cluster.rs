@@ -93,7 +93,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     check(&args.host).await?;
     let mode = mode(session, args.host.dir.as_deref());
     let layout = mode.layout();
-    if args.adopt && processes::id(&layout, Role::Server).is_none() {
+    if args.adopt && restore::lacks_server(&layout).await {
         restore::rebuild(session, &mode).await?;
     }
     let is_node = agent_identity(&layout).is_some() || agent_files::assignments(&layout).is_some();

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use proto::join_token::{JoinToken, TokenKind};
+use proto::v1::Snapshot;
 
 use super::cluster::{self, Mode};
 use super::delete::confirm;
@@ -58,9 +59,24 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
     .await
 }
 
+/// What this host's server answers, if its cluster has a leader.
+async fn led_cluster(layout: &Layout) -> Option<Snapshot> {
+    let client = Client::connect(&layout.api_socket()).await.ok()?;
+    tokio::time::timeout(LEADER_WITHIN, client.snapshot("", 0)).await.ok()?.ok()
+}
+
+/// A server that systemd restarts after the loss of its directory founds such a cluster. The old nodes refuse it.
+fn is_blank(cluster: &Snapshot) -> bool {
+    cluster.nodes.is_empty() && cluster.projects.is_empty() && cluster.servers.len() <= 1
+}
+
 async fn has_quorum(layout: &Layout) -> bool {
-    let Ok(client) = Client::connect(&layout.api_socket()).await else { return false };
-    matches!(tokio::time::timeout(LEADER_WITHIN, client.snapshot("", 0)).await, Ok(Ok(_)))
+    led_cluster(layout).await.is_some_and(|cluster| !is_blank(&cluster))
+}
+
+/// Whether this host has no server whose data are worth keeping.
+pub(super) async fn lacks_server(layout: &Layout) -> bool {
+    processes::id(layout, Role::Server).is_none() || led_cluster(layout).await.is_some_and(|cluster| is_blank(&cluster))
 }
 
 /// What `cluster init` offers on a node without a server.

@@ -4,6 +4,7 @@
 
 pub(crate) mod failover;
 pub mod labels;
+pub(crate) mod recovered_volumes;
 pub(crate) mod routes;
 pub(crate) mod service_addresses;
 
@@ -34,6 +35,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     aliases(spec, &mut problems);
     ports(state, spec, &mut problems);
     routes::admit(state, spec, &mut problems);
+    recovered_volumes::admit(state, spec, &mut problems);
     problems.extend(service_addresses::choose(state, spec).err());
     problems
 }

@@ -96,15 +96,33 @@ pub fn preview(state: &State) -> Vec<AdoptedService> {
 }
 
 pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
-    let adopted = |service: &Arc<Service>| AdoptedService {
-        service: service.key.clone(),
-        nodes: after.tasks_of(&service.key).filter(|t| t.is_wanted()).map(|task| after.node_name(task.node)).collect(),
-        difference: match before.service(&service.key) {
+    let adopted = |service: &Arc<Service>| {
+        let of_service = match before.service(&service.key) {
             Some(known) => difference(known, service),
             None => format!("known only to its nodes: {}", service.spec.container.image),
-        },
+        };
+        let differences =
+            [of_service].into_iter().filter(|text| !text.is_empty()).chain(set_aside(before, after, service));
+        AdoptedService {
+            service: service.key.clone(),
+            nodes: after
+                .tasks_of(&service.key)
+                .filter(|t| t.is_wanted())
+                .map(|task| after.node_name(task.node))
+                .collect(),
+            difference: Vec::from_iter(differences).join("; "),
+        }
     };
     after.services().map(adopted).collect()
+}
+
+/// The copies of a service's volumes that adoption decides against.
+fn set_aside(before: &State, after: &State, service: &Service) -> Vec<String> {
+    let copies = service.volumes.keys().flat_map(|name| after.volumes_named(&service.key.project, name));
+    copies
+        .filter(|copy| copy.abandoned && before.volume(&copy.key).is_none_or(|known| !known.abandoned))
+        .map(|copy| format!("the copy of `{}` on {} is not used", copy.key.name, after.node_name(copy.key.node)))
+        .collect()
 }
 
 fn difference(old: &Service, new: &Service) -> String {

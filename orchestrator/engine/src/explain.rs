@@ -95,6 +95,15 @@ pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
 }
 
 fn pending_reason(state: &State, task: &Task) -> String {
+    let mut strangers = state.node(task.node).into_iter().flat_map(|node| &node.conditions.strangers);
+    if let Some(other) =
+        strangers.find(|s| s.running && s.service == task.service && task.container.written().is_some())
+    {
+        let (name, node) = (&other.name, state.node_name(task.node));
+        return format!(
+            "container {name}, which is no task, may write to its data; to replace it: `docker stop {name}` on {node}"
+        );
+    }
     match state.node(task.node).map(|n| n.conditions.engine_problem.as_str()) {
         Some("") | None => "its node has not started it yet".to_owned(),
         Some(problem) => format!("its node's Docker Engine cannot be used: {problem}"),

@@ -45,6 +45,11 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
     let log = OfflineLog::open(data_dir)?;
     let (mut state, new_key) = match preparation {
         Preparation::Restore { file, key } => (backup_file::read(file)?, key.new_key),
+        Preparation::Recover(_) if crate::servers::fenced(data_dir).is_some() => bail!(
+            "this server is fenced, so its state is damaged or out of date; recover another, or restore a backup. If \
+             there is nothing else, delete {} first",
+            data_dir.join(crate::servers::FENCED).display()
+        ),
         Preparation::Recover(key) => (log.replay()?, key.new_key),
         Preparation::Rebuild { cluster, containers, services } => {
             let (mut state, ranges) = (State::empty(), Ranges { containers: *containers, services: *services }.into());

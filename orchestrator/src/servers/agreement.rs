@@ -22,7 +22,7 @@ const EVERY: Duration = Duration::from_secs(3);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const HASHES_KEPT: usize = 16;
 /// In the data directory: why this server must not start.
-const FENCED: &str = "fenced";
+pub const FENCED: &str = "fenced";
 const REMEDY: &str =
     "Join it as a new server: `wherry cluster join SERVER --reset-server`, with a token of `ctl token create server`";
 

@@ -15,7 +15,7 @@ use crate::access::{CallContext, Caller, may_still};
 use crate::pki::sealer::Sealer;
 use crate::raft::{PeerDoor, PeerError, RaftHandle};
 
-pub use agreement::{Agreement, fenced};
+pub use agreement::{Agreement, FENCED, fenced};
 pub use announce::announce;
 
 #[derive(Debug, Clone)]

@@ -1,6 +1,6 @@
 //! The commands of a script that begin with `recovery`.
 
-use orchestrator::engine::model::RecoveryStep;
+use orchestrator::engine::model::{RecoveryStep, Volume};
 use orchestrator::engine::{Command, Leases, Outcome, State, adoption, assignments, endpoints};
 use proto::id::{ServerId, SessionId};
 
@@ -44,7 +44,10 @@ impl World {
         let (id, lost) = (self.id(name)?, self.saved.lost.clone().ok_or("nothing was restored")?);
         let (node, set) = lost.node(id).zip(assignments(&lost, id, SessionId(0))).ok_or("it was no node")?;
         let statuses = lost.tasks_on(id).map(|task| (task.id, task.status.clone())).collect();
-        for command in adoption::report((*node.info).clone(), &set, &endpoints(&lost), &statuses, &Default::default()) {
+        let volumes = lost.volumes().filter(|volume| volume.key.node == id && !volume.removing);
+        let labels = |volume: &Volume| [(proto::label::PROJECT.to_owned(), volume.key.project.to_string())].into();
+        let volumes = volumes.map(|volume| (volume.docker_name.clone(), labels(volume))).collect();
+        for command in adoption::report((*node.info).clone(), &set, &endpoints(&lost), &statuses, &volumes) {
             self.recover(command);
         }
         Ok(())

@@ -39,9 +39,12 @@ async fn stale_and_diverged_servers_stop_for_good() {
     writer.more(5).await;
     let acknowledged = writer.stop().await;
     lab.kill(0);
-    let mut recover = Command::new(orchestrator());
-    recover.arg("--data-dir").arg(lab.data_dir(0)).arg("--seal-key").arg(lab.seal_key(0)).arg("recover");
-    assert!(recover.status().expect("it starts").success());
+    let recover = |lab: &Lab, at| {
+        let mut command = Command::new(orchestrator());
+        command.arg("--data-dir").arg(lab.data_dir(at)).arg("--seal-key").arg(lab.seal_key(at));
+        command.arg("recover").output().expect("it starts")
+    };
+    assert!(recover(&lab, 0).status.success());
     lab.start(0).await;
     assert_eq!(lost(&acknowledged, release_of("shop", &lab.control(0)).await), [0; 0]);
     lab.ctl(0, &["cluster", "adopt"]).expect(0);
@@ -63,6 +66,7 @@ async fn stale_and_diverged_servers_stop_for_good() {
     falsify_snapshot(&lab, 2);
     lab.spawn(2).await;
     assert_fenced(&mut lab, 2, "differs from the majority").await;
+    assert!(String::from_utf8_lossy(&recover(&lab, 2).stderr).contains("is fenced"));
     until("the alarm", async || lab.stale(0).await?.events.into_iter().find(|event| event.kind == "state-mismatch"))
         .await;
     lab.ctl(1, &["scale", "shop/web=1", "--no-wait"]).expect(0);

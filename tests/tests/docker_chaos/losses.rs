@@ -52,6 +52,19 @@ fn lose_disk(host: &Host) {
     ["server", "keys"].iter().for_each(|dir| std::fs::remove_dir_all(host.path(dir)).expect("it is there"));
 }
 
+/// As systemd would: with `--bootstrap`, so that it founds another cluster in the empty directory.
+fn restart_server(host: &Host) {
+    let [data, run, key] = ["server", "run", "keys/seal.key"].map(|below| host.path(below));
+    let line = format!(
+        "{} orchestrator --bootstrap --data-dir {data} --run-dir {run} --seal-key {key}",
+        host.program.display()
+    );
+    host.net.sh(&format!("{line} </dev/null >/dev/null 2>&1 & echo $! >{run}/orchestrator.pid"));
+    eventually("it leads", || ctl(host, "get nodes").exit == 0);
+    let log = || std::fs::read_to_string(host.path("agent.log")).expect("the agent runs");
+    eventually("the agent has met it", || log().contains("belongs to cluster"));
+}
+
 fn join_as_server(cluster: &Cluster, at: usize, through: usize) {
     let (host, token) = (&cluster.hosts[at], ctl(&cluster.hosts[through], "token create server").expect(0).out);
     std::fs::write(host.engine.beside().join("token"), token).expect("writable");
@@ -94,6 +107,7 @@ fn all_servers_without_backup(cluster: &Cluster) {
     let host = &cluster.hosts[0];
     cluster.hosts.iter().for_each(lose_disk);
     assert!(on_host(host, "cluster init").expect(1).err.contains("--adopt"));
+    restart_server(host);
     assert!(on_host(host, "cluster init --adopt").expect(0).err.contains("join h1, h2 again"));
     assert!(host.submit("apply", &blog()).expect(1).err.contains("ctl cluster adopt"));
     assert!(ctl(host, "cluster adopt --timeout 1ms").expect(4).err.contains("no report yet from h1, h2"));
@@ -221,7 +235,7 @@ fn the_cluster_comes_back_with_its_containers_untouched() {
     let addresses = || first.get("services").iter().map(|service| service["address"].clone()).collect::<Vec<_>>();
     let before = (on_engines(&cluster), addresses(), volumes());
     let loads = first.net.enter(|| Clients::resting(Duration::from_millis(100), &[8080, 8081].map(Way::Port)));
-    let count = amount("WHERRY_LOSSES", 2) as usize;
+    let count = amount("WHERRY_LOSSES", 6) as usize;
     let losses = [all_servers, all_servers_without_backup, the_quorum, a_disk, one_key_file, the_key_and_the_authority];
     for (number, lose) in losses.iter().enumerate().take(count) {
         let begun = Instant::now();

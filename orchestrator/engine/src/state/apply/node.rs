@@ -33,7 +33,10 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
     }
     let Some(ranges) = state.ranges else { return Outcome::Rejected(Rejection::NoNode(info.id)) };
     let taken: BTreeSet<u32> = state.nodes.values().map(|n| n.subnet_index).collect();
-    let Some(subnet_index) = (0..ranges.node_count()).find(|index| !taken.contains(index)) else {
+    let mut free = (0..ranges.node_count()).filter(|index| !taken.contains(index));
+    // A node that joined after a restored backup, and has not reported yet, has one of the lowest.
+    let chosen = if crate::adoption::missing(state).is_empty() { free.next() } else { free.next_back() };
+    let Some(subnet_index) = chosen else {
         return Outcome::Rejected(Rejection::RangeExhausted);
     };
     let node = Node {

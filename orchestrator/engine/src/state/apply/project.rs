@@ -56,6 +56,7 @@ pub(super) fn put_whole(state: &mut State, present: Option<&Project>, made: Made
     notices.extend(networks::notices(&before, state, &spec.name));
     notices.extend(stopping_first(state, &spec, &services));
     notices.extend(starting_empty(state, &spec));
+    notices.extend(admission::recovered_volumes::notices(state, &spec));
     notices.extend(admission::routes::notices(&before, state, &spec));
     let name = spec.name.clone();
     let unchanged = restarted.is_empty() && present.is_some_and(|p| **p.spec() == spec);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use proto::assignment::Desired;
 use proto::id::{NodeId, ProjectName, ServiceKey, TaskId};
 use proto::limits::FENCE_LEASE_DEFAULT_MS;
@@ -23,6 +24,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         return Err(format!("these nodes have not reported what they run: {}", missing.join(", ")));
     }
     let before = state.clone();
+    let listed: BTreeSet<NodeId> = recovery.ahead.keys().copied().collect();
     let mut ahead: Vec<_> = std::mem::take(&mut recovery.ahead).into_iter().collect();
     ahead.sort_by_key(|(_, assigned_at)| *assigned_at);
     // For each service, the newest knowledge comes last.
@@ -42,7 +44,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         service::follow_tasks(state, &before, key, tasks);
         follow_volumes(state, key);
     }
-    adopt_idle_volumes(state, std::mem::take(&mut recovery.volumes));
+    adopt_idle_volumes(state, &std::mem::take(&mut recovery.volumes), &listed);
     let changed = State::services_moved(&before, state).flatten().flatten().map(|s| s.key.project.clone());
     for name in changed.collect::<BTreeSet<_>>() {
         release(state, name);
@@ -98,27 +100,38 @@ fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {
 }
 
 /// Volumes that no task has, such as a stopped database's: its next task must find it. A second copy of a volume that
-/// State knows is only listed.
-fn adopt_idle_volumes(state: &mut State, found: impl IntoIterator<Item = (VolumeKey, String)>) {
+/// State knows is used only if the first was not found. `found` has the labelled volumes of the nodes in `listed`.
+fn adopt_idle_volumes(state: &mut State, found: &OrdMap<VolumeKey, String>, listed: &BTreeSet<NodeId>) {
     let known = state.clone();
-    let names: BTreeSet<_> = known.volumes().map(|volume| (volume.key.node, volume.docker_name.clone())).collect();
+    let names: BTreeSet<_> = known.volumes().map(|volume| (volume.key.node, &volume.docker_name)).collect();
+    let is_gone = |copy: &Volume| {
+        listed.contains(&copy.key.node) && !found.contains_key(&copy.key) && !known.is_volume_used(copy)
+    };
     for (key, docker_name) in found {
-        if known.node(key.node).is_some()
-            && known.volume(&key).is_none()
-            && !names.contains(&(key.node, docker_name.clone()))
-        {
-            let abandoned = known.volumes_named(&key.project, &key.name).any(|copy| !copy.abandoned);
-            state.volumes.insert(key.clone(), Arc::new(Volume { abandoned, ..state.new_volume(key, docker_name) }));
+        if known.node(key.node).is_none() || known.volume(key).is_some() || names.contains(&(key.node, docker_name)) {
+            continue;
         }
+        let live = known.volumes_named(&key.project, &key.name).filter(|copy| !copy.abandoned);
+        let (gone, present): (Vec<_>, Vec<_>) = live.partition(|copy| is_gone(copy));
+        for copy in gone {
+            state.volumes.insert(copy.key.clone(), Arc::new(Volume { abandoned: true, ..(**copy).clone() }));
+        }
+        let volume = Volume { abandoned: !present.is_empty(), ..state.new_volume(key.clone(), docker_name.clone()) };
+        state.volumes.insert(key.clone(), Arc::new(volume));
     }
 }
 
 /// A volume may have been moved since the backup: no later task must go back to the old copy.
 fn follow_volumes(state: &mut State, key: &ServiceKey) {
     let now = state.clone();
-    let used = now.tasks_of(key).filter(|task| task.is_wanted()).flat_map(|task| now.volumes_of(task));
+    // A lost node may still have the task that a newer one has replaced.
+    let is_current = |task: &&Arc<Task>| {
+        now.tasks_in(&task.service, task.slot).filter(|t| t.is_wanted()).last().is_some_and(|last| last.id == task.id)
+    };
+    let used = now.tasks_of(key).filter(is_current).flat_map(|task| now.volumes_of(task));
     for copy in used.flat_map(|volume| now.volumes_named(&key.project, &volume.key.name)) {
-        let is_unused = !now.is_volume_used(copy);
+        let mut in_use = now.tasks_on(copy.key.node).filter(is_current).flat_map(|task| now.volumes_of(task));
+        let is_unused = in_use.all(|volume| volume.key != copy.key);
         if let Some(volume) = state.volumes.get_mut(&copy.key).map(Arc::make_mut) {
             // A node that comes late does not take back what an operator has decided meanwhile.
             volume.abandoned = is_unused || volume.abandoned && !now.is_paused();

@@ -78,8 +78,10 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     }
     // These may have been used or revoked since.
     state.tokens = only(&state.tokens, |token| matches!(token.grant, Grant::Program { .. }));
-    // A volume that was being deleted may have been made again since, with new data.
-    edit_all(&mut state.volumes, |volume| volume.removing = false);
+    // These may have joined again since, and would be told to stop their containers.
+    state.removed_nodes.clear();
+    // A volume that was being deleted may have been made again since, with new data. A lock would stop its task.
+    edit_all(&mut state.volumes, |volume| (volume.removing, volume.locked_until) = (false, None));
     edit_all(&mut state.projects, |project| project.deletion.iter_mut().for_each(|deletion| deletion.volumes = false));
     let down = Reachability::Down { since: state.clock, since_wall: state.wall };
     edit_all(&mut state.nodes, |node| (node.reachability, node.brake, node.refill_at) = (down, Brake::Off, None));
