@@ -3,11 +3,10 @@
 //! It leaves out events, the audit, remembered outcomes and causes of failures: their wording depends on the release
 //! that applied the entry, and a snapshot keeps it across upgrades.
 
-use proto::digest::{sha256_hex, short_hash};
+use proto::digest::sha256_hex;
 use serde::Serialize;
 
 use super::State;
-use crate::model::Content;
 
 impl State {
     /// Raise it whenever `hash` changes, or the encoding of anything that it covers.
@@ -42,28 +41,16 @@ impl State {
                 t.modified,
             )
         });
-        let blobs = self.blobs().map(|blob| {
-            let (Content::Plain { bytes } | Content::Sealed { bytes, .. }) = &blob.content;
-            (&blob.digest, blob.content.key_id(), sha256_hex(bytes))
-        });
-        short_hash(&[
-            short_hash(&(
-                self.version,
-                self.cluster,
-                self.epoch,
-                self.revision,
-                self.next_task,
-                self.ranges,
-                self.settings,
-            )),
-            short_hash(&(&self.authority, &self.sealing, &self.gateway, &self.removed_nodes, &self.removed_servers)),
+        of(&[
+            of(&(self.version, self.cluster, self.epoch, self.revision, self.next_task, self.ranges, self.settings)),
+            of(&(&self.authority, &self.sealing, &self.gateway, &self.removed_nodes, &self.removed_servers)),
             of_all(self.projects().map(|p| (&p.name, p.release, p.deletion, p.modified))),
             of_all(services),
             of_all(tasks),
             of_all(self.nodes()),
             of_all(self.volumes()),
             of_all(self.resting.iter()),
-            of_all(blobs),
+            of_all(self.blobs()),
             of_all(self.tokens()),
             of_all(self.identities()),
             of_all(self.servers()),
@@ -71,7 +58,29 @@ impl State {
     }
 }
 
+/// In the encoding of snapshots, which takes all that State can hold. JSON has only strings as keys.
+fn of(value: &impl Serialize) -> String {
+    let bytes = rmp_serde::to_vec_named(value).expect("snapshots are encoded the same way");
+    sha256_hex(&bytes)[..16].to_owned()
+}
+
 /// One by one, so that no whole table is ever encoded in memory.
 fn of_all(items: impl Iterator<Item: Serialize>) -> String {
-    items.fold(String::new(), |before, item| short_hash(&(before, item)))
+    items.fold(String::new(), |before, item| of(&(before, item)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::gateway::ImagePort;
+    use proto::id::ServiceKey;
+
+    #[test]
+    fn a_table_whose_keys_are_no_strings_is_covered() {
+        let mut state = State::empty();
+        let key = ServiceKey { project: "p".parse().unwrap(), service: "web".parse().unwrap() };
+        let port = ImagePort { spec_hash: String::new(), port: 80 };
+        std::sync::Arc::make_mut(&mut state.gateway).image_ports.insert(key, port);
+        assert_ne!(state.hash(), State::empty().hash());
+    }
 }
