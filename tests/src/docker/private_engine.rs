@@ -86,6 +86,8 @@ impl PrivateEngine {
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a file")).stderr(log);
         // A DOCKER_HOST of whoever runs the tests is not ours.
         command.env_remove("DOCKER_HOST");
+        // Each exec has a temporary file, which stays behind if its shim ends at that moment.
+        command.env("TMPDIR", &dir).env_remove("XDG_RUNTIME_DIR");
         self.child = Some(command.spawn().expect("nsenter and dockerd are needed: packaging/test installs them"));
         let begun = Instant::now();
         while self.attempt(&["version"]).is_err() {
@@ -282,20 +284,39 @@ impl PrivateEngine {
             let _ = companion.kill();
             let _ = companion.wait();
         }
-        // Whatever names our directory on its command line is ours: containerd, shims; and what those run.
-        let ours = self.processes();
-        for pid in ours.iter().copied().chain(ours.iter().flat_map(|shim| children(*shim))) {
-            let _ = kill_process(pid, Signal::KILL);
-        }
+        self.kill_processes();
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
             let _ = child.wait();
         }
-        until_true("the private engine's processes are gone", || self.processes().is_empty());
+        until_true("the private engine's processes are gone", || self.kill_processes() == 0);
+        let _ = Command::new("ip").args(["netns", "del", &self.name]).status();
+        // A killed process loses its command line before its last thread has returned from making a file or a mount.
+        let begun = Instant::now();
+        while let Err(error) = self.remove_directory() {
+            if begun.elapsed().as_secs() >= 10 {
+                return eprintln!("{} is left: {error}", self.dir.path().display());
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    /// Whatever names our directory on its command line is ours: containerd, shims; and what those run. Says how many
+    /// it found.
+    fn kill_processes(&self) -> usize {
+        let ours = self.processes();
+        let children = Vec::from_iter(ours.iter().flat_map(|shim| children(*shim)));
+        for pid in ours.iter().chain(&children) {
+            let _ = kill_process(*pid, Signal::KILL);
+        }
+        ours.len()
+    }
+
+    fn remove_directory(&self) -> std::io::Result<()> {
         for mount in self.mounts().iter().rev() {
             let _ = Command::new("umount").args(["--lazy", mount]).status();
         }
-        let _ = Command::new("ip").args(["netns", "del", &self.name]).status();
+        std::fs::remove_dir_all(self.dir.path())
     }
 
     fn processes(&self) -> Vec<Pid> {

@@ -13,6 +13,7 @@ fn the_shop_survives_the_loss_of_a_host_and_the_demo_cleans_up() {
     let screen = String::from_utf8_lossy(&output.stdout);
     println!("{screen}");
     assert!(output.status.success() && screen.contains("ready elsewhere after"));
-    assert_eq!(scratch.path().read_dir().expect("readable").count(), 0, "files are left");
+    let left = Vec::from_iter(scratch.path().read_dir().expect("readable").flatten().map(|entry| entry.file_name()));
+    assert!(left.is_empty(), "files are left: {left:?}");
     assert!(!std::path::Path::new(&namespace).exists());
 }
