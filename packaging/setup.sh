@@ -75,6 +75,11 @@ install_packages() {
   if [[ " $* " == *" docker.io "* ]] && apt-cache show docker-cli >/dev/null 2>&1; then
     packages+=(docker-cli)
   fi
+  # It recommends a module, for which apt would install another kernel.
+  if [[ " $* " == *" wireguard-tools "* ]]; then
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends wireguard-tools >&2 ||
+      die "apt-get could not install wireguard-tools" "see its message above, then run this again"
+  fi
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${packages[@]}" >&2 ||
     die "apt-get could not install ${packages[*]}" "see its message above, then run this again"
   hash -r
