@@ -16,6 +16,7 @@ pub mod context;
 pub mod dev;
 pub mod exit;
 pub mod host;
+mod leading_options;
 pub mod manifest;
 pub mod manifest_loader;
 pub mod name;
@@ -52,22 +53,24 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     if let Some(shell) = std::env::var_os(complete::SHELL_VARIABLE).filter(|shell| !shell.is_empty()) {
         return complete(&shell.to_string_lossy(), &words);
     }
+    let refuse = |failure: Failure| {
+        report(&mut Terminal::of_process(), &failure);
+        ExitCode::from(failure.exit)
+    };
+    let words = match leading_options::move_behind_verb(words) {
+        Ok(words) => words,
+        Err(failure) => return refuse(failure),
+    };
     let args = match Args::try_parse_from(&words) {
         Ok(args) => args,
         Err(error) => match unknown::judge(&words, error) {
-            Ok(failure) => {
-                report(&mut Terminal::of_process(), &failure);
-                return failure.exit.into();
-            }
+            Ok(failure) => return refuse(failure),
             Err(error) => return usage(&error),
         },
     };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => {
-            report(&mut Terminal::of_process(), &Failure::refused(format!("ctl cannot start: {error}")));
-            return Exit::Refused.into();
-        }
+        Err(error) => return refuse(Failure::refused(format!("ctl cannot start: {error}"))),
     };
     let exit = match Session::of_process(args.target.clone()) {
         Ok(mut session) => runtime.block_on(Box::pin(run_and_report(&mut session, &args.command))),

@@ -87,6 +87,12 @@ const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("logs --tail all", &["ctl logs SERVICE"]),
     ("events --json", &["ctl events -o json"]),
     ("ps --services", &["ctl get services -q"]),
+    ("stop -t", &["ctl stop SERVICE"]),
+    ("restart -t", &["ctl restart SERVICE"]),
+    ("get secrets", &["ctl describe SERVICE"]),
+    ("get configmaps", &["ctl describe SERVICE"]),
+    ("explain", &["ctl check", "ctl why SERVICE"]),
+    ("proxy", &["ctl port-forward SERVICE 8080:80"]),
     ("wait", &["ctl rollout status SERVICE"]),
 ];
 
