@@ -87,6 +87,19 @@ async fn a_leader_whose_sync_hangs_is_replaced_and_says_nothing_old() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_only_server_answers_reads_while_a_sync_hangs() {
+    let lab = Lab::on_disks(1).await;
+    let writer = Writer::start("shop", vec![lab.control(0)]);
+    writer.more(5).await;
+    lab.disk(0).set_fault(Fault::SyncHangs);
+    until("a sync hangs", async || (lab.disk(0).struck() > 0).then_some(())).await;
+    let acknowledged = writer.acknowledged();
+    let found = snapshot(lab.control(0), v1::GetSnapshotRequest::default()).await;
+    lab.disk(0).set_fault(Fault::None);
+    assert_eq!(lost(&acknowledged, found.expect("it answers").projects[0].release), Vec::<u64>::new());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_disk_lies_harms_nobody() {
     let (mut lab, writer) = three().await;
     let leader = lab.leader(&[0, 1, 2]).await;

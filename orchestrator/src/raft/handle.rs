@@ -352,6 +352,10 @@ impl RaftHandle {
 
     /// Linearizable read barrier: returns once State includes every write acknowledged before the call.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
+        // openraft's check waits for the sync of any write under way. A sole voter has nobody to ask.
+        if self.leads_alone() {
+            return Ok(());
+        }
         let checked = tokio::time::timeout(self.0.timeout, self.0.raft.ensure_linearizable());
         match checked.await {
             Ok(Ok(_)) => Ok(()),
@@ -362,6 +366,20 @@ impl RaftHandle {
             Ok(Err(CoreError::Fatal(_))) => Err(ReadError::Stopped),
             Err(_) => Err(ReadError::NoQuorum { cause: format!("no answer within {:?}", self.0.timeout) }),
         }
+    }
+
+    /// Whether every acknowledged write went through this server, which applies a write before it answers.
+    fn leads_alone(&self) -> bool {
+        let Some(term) = self.0.leadership.borrow().leading().map(|leading| leading.term) else { return false };
+        let metrics = self.0.raft.metrics();
+        let m = metrics.borrow();
+        // Metrics lag behind the log.
+        let newest = self.0.meter.membership_index.load(Ordering::SeqCst);
+        m.membership_config.log_id().is_some_and(|id| id.index >= newest)
+            && m.membership_config.voter_ids().eq([self.0.id.0])
+            && m.current_term == term
+            && m.running_state.is_ok()
+            && self.0.fault.cause().is_none()
     }
 
     pub fn metrics(&self) -> RaftMetrics {

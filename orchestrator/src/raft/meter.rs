@@ -31,6 +31,8 @@ pub(super) struct Meter {
     appended_bytes: AtomicU64,
     passed_on: AtomicU64,
     pub(super) state_mismatches: AtomicU64,
+    /// The index of the last membership entry appended since the start. Set before any other server can see it.
+    pub(super) membership_index: AtomicU64,
     syncs: Mutex<Syncs>,
 }
 
@@ -49,6 +51,7 @@ impl Meter {
             appended_bytes: AtomicU64::new(0),
             passed_on: AtomicU64::new(0),
             state_mismatches: AtomicU64::new(0),
+            membership_index: AtomicU64::new(0),
             syncs: Mutex::default(),
         }
     }

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
@@ -151,6 +152,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let frame = record::seal_entry(entry)
                 .map_err(|e| StorageIoError::write_log_entry(entry.log_id, self.fault.report(e)))?;
             frames.push((entry.log_id.index, frame));
+            if matches!(entry.payload, openraft::EntryPayload::Membership(_)) {
+                self.meter.membership_index.store(entry.log_id.index, Ordering::SeqCst);
+            }
         }
         let sizes: Vec<usize> = frames.iter().map(|(_, frame)| frame.len()).collect();
         let Some(last) = entries.last().map(|entry| entry.log_id) else {
