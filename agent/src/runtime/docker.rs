@@ -321,10 +321,7 @@ impl ContainerRuntime for DockerRuntime {
     ) -> Result<BoxStream<'static, Result<LogChunk, RuntimeError>>, RuntimeError> {
         self.log_stream(container_id, query).await
     }
-    async fn labelled_volumes(
-        &self,
-        cluster: proto::id::ClusterId,
-    ) -> Result<proto::label::LabelsByName, RuntimeError> {
+    async fn named_volumes(&self, cluster: proto::id::ClusterId) -> Result<proto::label::LabelsByName, RuntimeError> {
         self.volumes_of(cluster).await
     }
 

@@ -261,8 +261,8 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
         container_id: &str,
         query: &LogQuery,
     ) -> Result<BoxStream<'static, Result<LogChunk, RuntimeError>>, RuntimeError>;
-    /// The volumes that were made for a cluster. A runtime without labels has none.
-    async fn labelled_volumes(&self, _: ClusterId) -> Result<LabelsByName, RuntimeError> {
+    /// All named volumes, with their labels only if they were made for this cluster.
+    async fn named_volumes(&self, _: ClusterId) -> Result<LabelsByName, RuntimeError> {
         Ok(LabelsByName::new())
     }
     /// Removes a named volume. An absent volume is Ok; one in use is `Conflict`.

@@ -15,7 +15,7 @@ impl Session {
     /// After a failure the server asks again.
     pub(super) async fn report_inventory(&self) {
         let Some(set) = self.accepted.borrow().clone() else { return };
-        let volumes = match self.logs.runtime().labelled_volumes(set.cluster).await {
+        let volumes = match self.logs.runtime().named_volumes(set.cluster).await {
             Ok(volumes) => volumes,
             Err(error) => return tracing::error!(%error, "cannot report this node's volumes"),
         };

@@ -27,6 +27,7 @@ pub struct AdoptedService {
 
 /// The commands that report what a node has kept, in order.
 pub fn report(
+    state: &State,
     info: NodeInfo,
     set: &AssignmentSet,
     table: &EndpointTable,
@@ -47,13 +48,14 @@ pub fn report(
         };
         RecoveryStep::ReportTask { node, task: Arc::new(task) }
     });
+    // Labels do not tell the key of a volume that Compose made, or that has a `name:` of its own.
+    let own = state.volumes().filter(|volume| volume.key.node == node && volumes.contains_key(&volume.docker_name));
+    let known = own.map(|volume| (volume.key.clone(), volume.docker_name.clone()));
+    let labelled = volumes.iter().filter_map(|(name, labels)| Some((volume_key(node, name, labels)?, name.clone())));
     let found = FoundNode {
         info,
         network: set.network,
-        volumes: volumes
-            .iter()
-            .filter_map(|(name, labels)| Some((volume_key(node, name, labels)?, name.clone())))
-            .collect(),
+        volumes: BTreeMap::from_iter(labelled.chain(known)).into_iter().collect(),
         assigned_at: (set.epoch, set.revision),
         peers: table.nodes.iter().map(|peer| (peer.id, peer.name.clone())).collect(),
         peers_at: (table.epoch, table.revision),

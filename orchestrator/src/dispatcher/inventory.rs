@@ -54,7 +54,7 @@ pub(super) async fn take(raft: &RaftHandle, caller: &Caller, inventory: v1::Inve
         return Err(Status::invalid_argument(format!("assignments: more than {TASKS_MAX} tasks")));
     }
     let volumes = inventory.volumes.into_iter().map(|(name, volume)| (name, volume.labels)).collect();
-    let mut commands = adoption::report(info, &set, &table, &statuses, &volumes);
+    let mut commands = adoption::report(&state, info, &set, &table, &statuses, &volumes);
     let completion = commands.split_off(set.tasks.len());
     for stage in [commands, completion] {
         try_join_all(stage.into_iter().map(|command| propose(raft, command))).await?;

@@ -23,7 +23,8 @@ impl World {
                 self.recover(Command::Recover { step: RecoveryStep::Restore { server: ServerId(9), new_key: false } });
                 self.leases = Leases::new_term(&self.state, self.now);
             }
-            ["report", ref names @ ..] => names.iter().try_for_each(|name| self.report_inventory(name))?,
+            ["report", ref names @ ..] => names.iter().try_for_each(|name| self.report_inventory(name, true))?,
+            ["report-unlabelled", name] => self.report_inventory(name, false)?,
             ["list"] => {
                 for adopted in adoption::preview(&self.state) {
                     self.say(
@@ -40,14 +41,17 @@ impl World {
         Ok(())
     }
 
-    fn report_inventory(&mut self, name: &str) -> Done {
+    fn report_inventory(&mut self, name: &str, has_labels: bool) -> Done {
         let (id, lost) = (self.id(name)?, self.saved.lost.clone().ok_or("nothing was restored")?);
         let (node, set) = lost.node(id).zip(assignments(&lost, id, SessionId(0))).ok_or("it was no node")?;
         let statuses = lost.tasks_on(id).map(|task| (task.id, task.status.clone())).collect();
         let volumes = lost.volumes().filter(|volume| volume.key.node == id && !volume.removing);
-        let labels = |volume: &Volume| [(proto::label::PROJECT.to_owned(), volume.key.project.to_string())].into();
+        let labels = |volume: &Volume| {
+            has_labels.then(|| (proto::label::PROJECT.to_owned(), volume.key.project.to_string())).into_iter().collect()
+        };
         let volumes = volumes.map(|volume| (volume.docker_name.clone(), labels(volume))).collect();
-        for command in adoption::report((*node.info).clone(), &set, &endpoints(&lost), &statuses, &volumes) {
+        for command in adoption::report(&self.state, (*node.info).clone(), &set, &endpoints(&lost), &statuses, &volumes)
+        {
             self.recover(command);
         }
         Ok(())

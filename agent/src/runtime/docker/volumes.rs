@@ -1,4 +1,4 @@
-//! Lists a cluster's volumes, and finds a volume's directory on the host, for copying it.
+//! Lists the named volumes, and finds a volume's directory on the host, for copying it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -11,16 +11,20 @@ use proto::label::{self, LabelsByName};
 use super::DockerRuntime;
 use super::failure::Object;
 use crate::runtime::RuntimeError;
+use crate::runtime::translate::seen::is_anonymous_volume;
 
 const OPEN: &str = "open a volume";
 
 impl DockerRuntime {
     pub(super) async fn volumes_of(&self, cluster: ClusterId) -> Result<LabelsByName, RuntimeError> {
-        let filters = Some(HashMap::from([("label".to_owned(), vec![format!("{}={cluster}", label::CLUSTER)])]));
-        let list =
-            |docker: bollard::Docker| async move { docker.list_volumes(Some(ListVolumesOptions { filters })).await };
+        let list = |docker: bollard::Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
         let found = self.call("list volumes", Object::Engine, self.deadlines().make, list).await?.volumes;
-        Ok(found.into_iter().flatten().map(|volume| (volume.name, volume.labels.into_iter().collect())).collect())
+        let cluster = cluster.to_string();
+        let named = found.into_iter().flatten().filter(|volume| !is_anonymous_volume(&volume.name)).map(|volume| {
+            let is_ours = volume.labels.get(label::CLUSTER) == Some(&cluster);
+            (volume.name, if is_ours { volume.labels.into_iter().collect() } else { BTreeMap::new() })
+        });
+        Ok(named.collect())
     }
 
     pub(super) async fn idle_volume_dir(

@@ -233,10 +233,14 @@ pub fn logs_without_end(inspected: &Inspected) -> bool {
 /// Whether the container's Docker-generated volumes (64 hex digits) can be removed with it: only if a tmpfs hides each
 /// of them. Others may hold data, because older agents let Docker create all anonymous volumes.
 pub fn may_clear_volumes(inspected: &Inspected) -> bool {
-    let is_engines = |name: &str| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit());
     let memory = inspected.host_config.tmpfs.iter().flatten().map(|(path, _)| path.trim_end_matches('/'));
     let memory: Vec<&str> = memory.collect();
-    volumes(inspected).iter().all(|(path, name)| !is_engines(name) || memory.contains(&path.as_str()))
+    volumes(inspected).iter().all(|(path, name)| !is_anonymous_volume(name) || memory.contains(&path.as_str()))
+}
+
+/// Whether Docker chose the name.
+pub fn is_anonymous_volume(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {
 }
 
 /// Volumes that no task has, such as a stopped database's: its next task must find it. A second copy of a volume that
-/// State knows is used only if the first was not found. `found` has the labelled volumes of the nodes in `listed`.
+/// State knows is used only if the first was not found. `found` has the volumes of the nodes in `listed`.
 fn adopt_idle_volumes(state: &mut State, found: &OrdMap<VolumeKey, String>, listed: &BTreeSet<NodeId>) {
     let known = state.clone();
     let names: BTreeSet<_> = known.volumes().map(|volume| (volume.key.node, &volume.docker_name)).collect();
