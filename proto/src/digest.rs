@@ -13,10 +13,15 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
     out
 }
 
+/// The first 64 bits of SHA-256.
+pub fn sha256_u64(bytes: &[u8]) -> u64 {
+    u64::from_be_bytes(*Sha256::digest(bytes).first_chunk().expect("it has 32 bytes"))
+}
+
 /// The first 64 bits of the SHA-256 of a value's canonical JSON: maps are ordered, so equal values hash equally.
 pub fn hash_u64<T: Serialize>(value: &T) -> u64 {
     let json = serde_json::to_vec(value).expect("vocabulary types have string keys and no failing serializer");
-    u64::from_be_bytes(*Sha256::digest(json).first_chunk().expect("it has 32 bytes"))
+    sha256_u64(&json)
 }
 
 /// [`hash_u64`] in 16 hexadecimal digits.

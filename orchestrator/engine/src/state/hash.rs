@@ -3,7 +3,7 @@
 //! It leaves out events, the audit, remembered outcomes and causes of failures: their wording depends on the release
 //! that applied the entry, and a snapshot keeps it across upgrades.
 
-use proto::digest::sha256_hex;
+use proto::digest::sha256_u64;
 use serde::Serialize;
 
 use super::State;
@@ -58,10 +58,13 @@ impl State {
     }
 }
 
-/// In the encoding of snapshots, which takes all that State can hold. JSON has only strings as keys.
+/// In the encoding of snapshots and the log, which takes all that they can hold. JSON has only strings as keys.
+pub(super) fn hash_encoded(value: &impl Serialize) -> u64 {
+    sha256_u64(&rmp_serde::to_vec_named(value).expect("snapshots and the log are encoded the same way"))
+}
+
 fn of(value: &impl Serialize) -> String {
-    let bytes = rmp_serde::to_vec_named(value).expect("snapshots are encoded the same way");
-    sha256_hex(&bytes)[..16].to_owned()
+    format!("{:016x}", hash_encoded(value))
 }
 
 /// One by one, so that no whole table is ever encoded in memory.

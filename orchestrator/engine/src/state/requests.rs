@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use super::hash::hash_encoded;
 use crate::command::{Command, Stamped};
 use crate::outcome::{Outcome, Rejection};
 
@@ -71,7 +72,7 @@ fn content(command: &Command) -> u64 {
         | Command::ConfigureCluster { .. }
         | Command::ChangeGateway { .. }
         | Command::Recover { .. }
-        | Command::ChangeVolume { .. } => hash_u64(command),
+        | Command::ChangeVolume { .. } => hash_encoded(command),
         Command::PutBlob { digest, .. } => hash_u64(digest),
         Command::Rebalance { .. } => hash_u64(&"rebalance"),
         Command::BeginKeyRotation { .. } => hash_u64(&"rotate"),
