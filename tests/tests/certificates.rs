@@ -158,7 +158,8 @@ fn mixed(trust: &StoredIdentity, shown: &StoredIdentity) -> StoredIdentity {
     for name in ["key", "certificate"] {
         value[name] = field(shown, name);
     }
-    StoredIdentity::read(&serde_json::to_vec(&value).expect("JSON")).expect("an identity")
+    // Past `StoredIdentity::read`, which would refuse it before a server could.
+    serde_json::from_value(value).expect("an identity")
 }
 
 #[tokio::test(flavor = "multi_thread")]

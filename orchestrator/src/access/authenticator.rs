@@ -2,6 +2,7 @@
 
 use proto::id::ClusterId;
 use proto::identity::Subject;
+use proto::peer::peer_cert::PeerCert;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::Status;
@@ -10,7 +11,6 @@ use super::bearer::Bearer;
 use super::{Caller, delegation};
 use crate::engine::State;
 use crate::engine::model::Asker;
-use crate::pki::peer_cert::PeerCert;
 use crate::raft::Clock;
 
 #[derive(Debug, Clone)]

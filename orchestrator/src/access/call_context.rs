@@ -4,6 +4,7 @@
 
 use proto::identity::Subject;
 use proto::limits::AUDIT_TEXT_MAX;
+use proto::peer::peer_cert::{self, PeerCert};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::codegen::http::{self, Extensions};
@@ -16,7 +17,6 @@ use super::refusals::Refusals;
 use super::{Caller, delegation, rights};
 use crate::engine::model::{Asker, AuditNote};
 use crate::listener::TlsPeer;
-use crate::pki::peer_cert::{self, PeerCert};
 use crate::raft::Requester;
 
 #[derive(Debug, Clone)]

@@ -2,13 +2,13 @@
 
 use proto::id::{NodeId, ProjectName, ServerId};
 use proto::identity::{OperatorName, OperatorRole, Subject};
+use proto::peer::peer_cert::PeerCert;
 use proto::revision::Wall;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
 use super::hears;
 use crate::engine::{Rejection, State};
-use crate::pki::peer_cert::PeerCert;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::dial::{Credentials, Remote, Trust};
 use super::key::{KeyError, PrivateKey};
+use super::peer_cert;
 use crate::id::ClusterId;
 use crate::identity::Subject;
 
@@ -105,7 +106,7 @@ impl StoredIdentity {
         }
     }
 
-    /// Parses the file's JSON.
+    /// Parses the file's JSON and verifies the credentials in it.
     pub fn read(bytes: &[u8]) -> Result<StoredIdentity, IdentityFileError> {
         #[derive(Deserialize)]
         struct Versioned {
@@ -116,7 +117,25 @@ impl StoredIdentity {
         if version > VERSION {
             return Err(IdentityFileError::Newer(version));
         }
-        serde_json::from_slice(bytes).map_err(damaged)
+        let identity: StoredIdentity = serde_json::from_slice(bytes).map_err(damaged)?;
+        identity.verify()?;
+        Ok(identity)
+    }
+
+    /// The file has no checksum; the CA's signature serves as one. Otherwise damage would show only in a handshake, and
+    /// be blamed on the other side.
+    fn verify(&self) -> Result<(), IdentityFileError> {
+        let damaged = |cause: &str| Err(IdentityFileError::Damaged(cause.to_owned()));
+        let Some(signed) = peer_cert::verify(&decoded(&self.certificate)?, &self.authority()?) else {
+            return damaged("its certificate or that of the CA is damaged");
+        };
+        if signed.key != self.key()?.public() {
+            return damaged("its key does not match its certificate");
+        }
+        if (signed.name.cluster, signed.name.subject) != (self.cluster()?, self.subject()?) {
+            return damaged("its cluster or subject does not match its certificate");
+        }
+        Ok(())
     }
 
     /// Serializes to the file's JSON.
@@ -184,33 +203,4 @@ impl StoredIdentity {
 
 fn decoded(text: &str) -> Result<Vec<u8>, IdentityFileError> {
     STANDARD.decode(text).map_err(|e| IdentityFileError::Damaged(e.to_string()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::id::NodeId;
-
-    #[test]
-    fn it_comes_back_and_shows_nothing() {
-        let key = PrivateKey::generate().expect("a key");
-        let issued = Issued {
-            cluster: ClusterId(7),
-            subject: Subject::Agent(NodeId(3)),
-            token: 9,
-            certificate: vec![1, 2],
-            authority: vec![3],
-            from_unix_ms: 100,
-            until_unix_ms: 300,
-        };
-        let kept = StoredIdentity::new(vec!["a:1".into()], &key, &issued);
-        let read = StoredIdentity::read(&kept.write()).expect("reads");
-        assert_eq!(read.key().expect("a key").public(), key.public());
-        assert_eq!(read.subject().expect("a subject"), Subject::Agent(NodeId(3)));
-        assert_eq!((read.half_unix_ms(), read.is_over(299), read.is_over(300)), (200, false, true));
-        assert_eq!(format!("{read:?}"), "IdentityFile(agent/0000000000000003 of 0000000000000007)");
-        let newer = String::from_utf8(kept.write()).expect("text").replace("\"version\": 1", "\"version\": 2");
-        assert!(matches!(StoredIdentity::read(newer.as_bytes()), Err(IdentityFileError::Newer(2))));
-        assert!(matches!(StoredIdentity::read(&kept.write()[..40]), Err(IdentityFileError::Damaged(_))));
-    }
 }

@@ -8,11 +8,12 @@ mod enrol;
 mod identity_file;
 mod key;
 mod memory;
+pub mod peer_cert;
 
 pub use address::{usable_addresses, with_port};
 pub use dial::{Credentials, Remote, Trust, explain, explain_status};
 pub use enrol::{EnrolError, enrol, enrol_server, now_ms, renew, sleep_until};
-pub use identity_file::{IdentityFileError, StoredIdentity};
+pub use identity_file::{IdentityFileError, Issued, StoredIdentity};
 pub use key::{KEY_NOT_PROVED, KeyError, P256_PUBLIC_BYTES, PrivateKey, enrolment_proof, proves_enrolment};
 pub use memory::keep_memory_to_itself;
 

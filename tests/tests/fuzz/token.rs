@@ -4,12 +4,11 @@
 //! name reads back. Made with real keys and a real authority.
 
 use orchestrator::pki::authority::Authority;
-use orchestrator::pki::peer_cert;
 use orchestrator::pki::sealer::Sealer;
 use proto::id::{ClusterId, NodeId, ServerId};
 use proto::identity::{CertificateName, Subject};
 use proto::join_token::{JoinToken, TokenKind};
-use proto::peer::PrivateKey;
+use proto::peer::{PrivateKey, peer_cert};
 use proto::revision::{Epoch, Wall};
 use tests::sim::rng::Rng;
 
