@@ -146,6 +146,14 @@ impl RouteTable {
         found.or_else(|| self.certificates.get(FALLBACK_CERTIFICATE)).cloned()
     }
 
+    /// Clients send no server name for an address. Of several, the first by its text is taken to be meant.
+    pub fn certificate_without_name(&self) -> Option<Arc<CertifiedKey>> {
+        let addresses = self.by_host.iter().filter(|(host, routes)| {
+            host.parse::<IpAddr>().is_ok() && routes.iter().any(|r| r.config.route.scheme.needs_certificate())
+        });
+        self.certificate(addresses.map(|(host, _)| host.as_str()).min().unwrap_or_default())
+    }
+
     pub fn trusts(&self, address: IpAddr) -> bool {
         self.trusted.iter().any(|range| range.contains(&address))
     }

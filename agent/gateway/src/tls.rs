@@ -33,7 +33,7 @@ impl ResolvesServerCert for CurrentTable {
             let challenge = table.config.challenges.iter().find(|challenge| challenge.host == host)?;
             return challenge_certificate(host, &challenge.key_authorization).map(Arc::new);
         }
-        table.certificate(host)
+        if host.is_empty() { table.certificate_without_name() } else { table.certificate(host) }
     }
 }
 

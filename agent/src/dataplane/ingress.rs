@@ -65,7 +65,14 @@ impl Ingress {
         for (entrypoint, number) in
             Entrypoint::ALL.into_iter().zip([table.settings.http_port, table.settings.https_port])
         {
-            problems.extend(self.keep_port(&gateway, entrypoint, number.filter(|_| !table.is_empty()), gives_way));
+            // The other port must not be a way around the proxy for which the labels were written.
+            let is_left = gives_way && self.ports.iter().any(is_failed) && !is_failed(&self.ports[entrypoint as usize]);
+            let wanted = number.filter(|_| !table.is_empty() && !is_left);
+            problems.extend(self.keep_port(&gateway, entrypoint, wanted, gives_way));
+        }
+        if gives_way && self.ports.iter().any(is_failed) {
+            // The first may have been opened just now, before the second turned out to be in use.
+            self.ports.iter_mut().filter(|port| !is_failed(port)).for_each(|port| *port = None);
         }
         let missing = table.certificates.iter().find(|source| !plan.certificates.contains_key(&source.name));
         self.incomplete_since = missing.map(|_| self.incomplete_since.unwrap_or_else(Instant::now));
@@ -152,6 +159,10 @@ impl Ingress {
             gateway.drain().await;
         }
     }
+}
+
+fn is_failed(port: &Option<(u16, Port)>) -> bool {
+    matches!(port, Some((_, Port::Failed { .. })))
 }
 
 fn route_config(ServiceRoute { service, route, auth_services }: &ServiceRoute) -> RouteConfig {

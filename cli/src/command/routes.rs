@@ -1,5 +1,6 @@
 //! Routes on the screen: `ctl get routes`, `ctl why HOST`, and the addresses at the end of `ctl apply`.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use proto::route::rule::{Rule, RuleInput};
@@ -40,7 +41,14 @@ fn host_of(text: &str) -> &str {
 
 /// Whether a name that is no service, project or node can be a host. `web.3` is a slot.
 pub fn is_host(text: &str) -> bool {
-    host_of(text).rsplit_once('.').is_some_and(|(_, last)| last.starts_with(char::is_alphabetic))
+    let host = host_of(text);
+    host.parse::<Ipv4Addr>().is_ok()
+        || host.rsplit_once('.').is_some_and(|(_, last)| last.starts_with(char::is_alphabetic))
+}
+
+/// The same for a host or `PROJECT/SERVICE/ROUTE`.
+pub fn is_route(text: &str) -> bool {
+    is_host(text) || text.matches('/').count() == 2
 }
 
 /// The routes of a host or URL, or the one with this full name.
@@ -192,6 +200,12 @@ async fn settled(client: &Client, project: &str) -> Option<Vec<RouteStatus>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn routes_are_told_from_services() {
+        assert_eq!(["a.test", "192.0.2.1", "shop/web/http-1"].map(is_route), [true; 3]);
+        assert_eq!(["web", "web.3", "shop/web.3"].map(is_route), [false; 3]);
+    }
 
     #[test]
     fn a_url_can_fail_on_a_ready_route() {

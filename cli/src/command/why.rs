@@ -26,7 +26,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         found
             if kind == Some(WhyKind::Route)
                 || name.contains("://")
-                || (kind.is_none() && found.is_err() && routes::is_host(name)) =>
+                || (kind.is_none() && found.is_err() && routes::is_route(name)) =>
         {
             let why = Box::pin(routes::why(&client, scope.asked.as_deref(), name)).await?;
             return print(session, args, name, why).map(|()| Exit::Done);

@@ -45,10 +45,11 @@ impl Api {
     ) -> v1::RouteStatus {
         let (now, own) = (self.clock.wall(), self.own_certificate(state, route));
         let mut verdict = route_verdict(state, all, key, route, now);
-        if let Some(own) =
-            own.as_ref().filter(|own| verdict.state == "ready" && (1..now.0).contains(&own.expires_at_unix_ms))
+        if let (Some(own), "ready") = (&own, verdict.state)
+            && let Some(flaw) = ((1..now.0).contains(&own.expires_at_unix_ms).then(|| "has expired".to_owned()))
+                .or_else(|| self.uncovered_host(state, route).map(|host| format!("is not for {host}")))
         {
-            let cause = format!("the certificate in secret `{}` has expired", own.name);
+            let cause = format!("the certificate in secret `{}` {flaw}", own.name);
             verdict = RouteVerdict { state: "degraded", cause, next: "replace its file and apply".to_owned() };
         }
         let managed = all.managed_names(route).into_iter().map(|name| {
@@ -69,6 +70,12 @@ impl Api {
             ready_tasks: ready_tasks(state, key) as u32,
             certificates: managed.chain(own).collect(),
         }
+    }
+
+    fn uncovered_host(&self, state: &State, route: &Route) -> Option<String> {
+        let blob = state.blob(&BlobDigest(route.certificate.first()?.digest.clone()))?;
+        let pem = self.sealer.unseal(blob).ok()?;
+        crate::certificates::uncovered_name(&pem, route.claims())
     }
 
     fn own_certificate(&self, state: &State, route: &Route) -> Option<v1::CertificateStatus> {

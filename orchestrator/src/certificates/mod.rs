@@ -21,7 +21,7 @@ use crate::engine::certificates::{CertificateStep, next_step, wanted};
 use crate::engine::gateway::may_differ;
 use acme::AcmeClient;
 pub use store::CertificateStore;
-pub use x509::expiry;
+pub use x509::{expiry, uncovered_name};
 
 /// Least time between two looks at State, and the longest while there are certificates.
 const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];

@@ -1,8 +1,10 @@
-//! The few fields of a certificate that its renewal depends on (RFC 5280, 4.1). Verifies nothing.
+//! The few fields of a certificate that renewals and route states depend on (RFC 5280, 4.1). Verifies no signature.
 
 use instant_acme::CertificateIdentifier;
 use proto::revision::Wall;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
+use rustls::server::ParsedCertificate;
 use yasna::models::{GeneralizedTime, TaggedDerValue, UTCTime};
 
 /// The object identifier 2.5.29.35.
@@ -15,6 +17,16 @@ pub fn expiry(pem: &[u8]) -> Option<Wall> {
         yasna::tags::TAG_UTCTIME => *UTCTime::parse(end.value())?.datetime(),
         _ => *GeneralizedTime::parse(end.value())?.datetime(),
     }))
+}
+
+/// The first of these hosts and wildcards for which clients would refuse the first certificate in a chain.
+pub fn uncovered_name(pem: &[u8], names: Vec<String>) -> Option<String> {
+    let der = CertificateDer::from_pem_slice(pem).ok()?;
+    let certificate = ParsedCertificate::try_from(&der).ok()?;
+    names.into_iter().find(|name| {
+        let host = ServerName::try_from(name.replace('*', "any-name"));
+        host.is_ok_and(|host| verify_server_name(&certificate, &host).is_err())
+    })
 }
 
 /// What its authority knows it by (RFC 9773, 4.1).

@@ -42,3 +42,15 @@ fn the_gateway_takes_over_only_when_it_is_told_to() {
     ctl(&host, "gateway settings labels=on").expect(0);
     until_explained("q/web has a route for a.test too");
 }
+
+#[test]
+fn a_proxy_on_one_port_keeps_the_gateway_from_both() {
+    let host = Host::alone();
+    let is_listening = || !host.net.sh("ss -Hltn 'sport = 443'").is_empty();
+    let _proxy = host.net.enter(|| TcpListener::bind("127.0.0.1:80")).expect("no route, no port");
+    host.apply(&labelled("p").replace("http://a.test", "a.test"));
+    eventually("it is noted", || ctl(&host, "why a.test").out.contains("port 80 is"));
+    assert!(!is_listening(), "the service can be reached past its proxy");
+    ctl(&host, "gateway settings labels=on").expect(0);
+    eventually("the free port is taken", is_listening);
+}

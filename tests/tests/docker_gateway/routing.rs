@@ -36,6 +36,15 @@ fn the_most_specific_route_wins() {
 }
 
 #[test]
+fn an_address_is_served_although_clients_send_no_name_for_it() {
+    let mut site = Site::new(&["host: 127.0.0.1", "host: 10.0.0.1, scheme: http"]);
+    let pem = site.config.certificates.remove("localhost").expect("the fallback");
+    site.config.certificates.insert("127.0.0.1".to_owned(), pem);
+    site.tasks(&[2], &[]);
+    site.check("https://127.0.0.1/", &["HTTP/2 200"]);
+}
+
+#[test]
 fn another_project_gets_no_request_for_a_host_that_is_taken() {
     let greedy = "labels: [traefik.enable=true, 'traefik.http.routers.r.rule=PathPrefix(`/`)', traefik.http.routers.r.priority=99999]";
     let site = Site::of(

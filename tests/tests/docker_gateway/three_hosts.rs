@@ -122,6 +122,8 @@ impl Lab {
         crate::backend::start(&self.first().task("chat-chat-1").net, "0.0.0.0:9000");
         self.until_served(1, "tls.pem", "https://own.test/", " 302");
         self.until_served(1, "tls.pem", "-b s=1 https://own.test/", "> x-real-ip: 10.88.0.254");
+        self.first().apply(&self.chat("host: [own.test, www.own.test], certificate: tls, key: key"));
+        self.until_explained("own.test", "secret `tls` is not for www.own.test");
         self.first().apply(&self.chat("host: own.test, scheme: http, forward_auth: {url: 'http://web:8080/'}"));
         self.until_explained("own.test", "forward auth names no service");
 
