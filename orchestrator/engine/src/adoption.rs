@@ -103,8 +103,8 @@ pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
             Some(known) => difference(known, service),
             None => format!("known only to its nodes: {}", service.spec.container.image),
         };
-        let differences =
-            [of_service].into_iter().filter(|text| !text.is_empty()).chain(set_aside(before, after, service));
+        let differences = [of_service].into_iter().filter(|text| !text.is_empty());
+        let differences = differences.chain(set_aside(before, after, service)).chain(missing_content(after, service));
         AdoptedService {
             service: service.key.clone(),
             nodes: after
@@ -125,6 +125,13 @@ fn set_aside(before: &State, after: &State, service: &Service) -> Vec<String> {
         .filter(|copy| copy.abandoned && before.volume(&copy.key).is_none_or(|known| !known.abandoned))
         .map(|copy| format!("the copy of `{}` on {} is not used", copy.key.name, after.node_name(copy.key.node)))
         .collect()
+}
+
+/// Running containers keep their secrets and configs, so nothing else shows the loss until the next one fails to start.
+fn missing_content(state: &State, service: &Service) -> Option<String> {
+    let missing = service.spec.blobs().filter(|(.., digest)| state.blob(digest).is_none());
+    let names = Vec::from_iter(missing.map(|(_, name, _)| format!("`{name}`")));
+    (!names.is_empty()).then(|| format!("the cluster lacks the content of {}", names.join(", ")))
 }
 
 fn difference(old: &Service, new: &Service) -> String {

@@ -157,7 +157,8 @@ fn the_key_and_the_authority(cluster: &Cluster) {
     assert!(on_host(host, "server recover").expect(1).err.contains("--new-key"));
     on_host(host, "server recover --new-key").expect(4);
     join_others(cluster, 0);
-    ctl(host, "cluster adopt --timeout 40s").expect(0);
+    let said = ctl(host, "cluster adopt --timeout 40s").expect(0);
+    assert!(said.out.contains("lacks the content of"), "the lost secret is not listed: {}", said.out);
     ctl(host, "--context old ps").expect(3);
 }
 

@@ -1,5 +1,7 @@
 //! Words for tasks whose node is lost or in trouble.
 
+use proto::id::NodeId;
+
 use super::if_gone;
 use crate::failover::{self, BRAKE_MS, Hold};
 use crate::model::{Node, Service, Task};
@@ -9,6 +11,13 @@ use crate::words::span;
 /// The reason beside a task on a lost node.
 pub(super) fn reason(state: &State, task: &Task) -> String {
     let host = state.node_name(task.node);
+    match state.recovery().filter(|recovery| recovery.holds(task.node) && !task.fenced_off) {
+        Some(recovery) if recovery.reported.contains(&task.node) => {
+            return format!("{host} has reported what it runs, and waits for `ctl cluster adopt`");
+        }
+        Some(_) => return format!("{host} has not reported since the restore; see `ctl cluster adopt`"),
+        None => {}
+    }
     let rest = match state.service(&task.service) {
         _ if task.fenced_off => "; it was killed when its lease expired".to_owned(),
         _ if !task.is_wanted() => format!("; stops when it returns; {}", if_gone(&host)),
@@ -17,6 +26,12 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
         None => String::new(),
     };
     format!("{host} cannot be reached{rest}")
+}
+
+/// The `next` line for a node that counts as down only because of a restore, and for its tasks.
+pub(super) fn until_adopted(state: &State, node: NodeId) -> Option<String> {
+    let is_held = state.recovery().is_some_and(|recovery| recovery.holds(node));
+    is_held.then(|| format!("nothing is started or stopped on {} until `ctl cluster adopt`", state.node_name(node)))
 }
 
 /// What the replacement of a lost task waits for, if anything.

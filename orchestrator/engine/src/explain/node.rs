@@ -56,7 +56,8 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let now = format!("{host} is {}{}; {}", judged.state, since(state, node, wall), held(&tasks));
     let (cause, next) = match (node.reachability, node.conditions.engine_problem.as_str()) {
         (Reachability::Down { .. }, _) => {
-            (judged.reason, format!("{}; {}", next_of_lost(state, host, &tasks), super::if_gone(host)))
+            let of_lost = || format!("{}; {}", next_of_lost(state, host, &tasks), super::if_gone(host));
+            (judged.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
         }
         (Reachability::Up, "") if judged.state == NodeState::Degraded => {
             (judged.reason, "it gets no new tasks until it has room; those that do not serve move elsewhere".to_owned())

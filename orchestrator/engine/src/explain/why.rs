@@ -158,7 +158,7 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
     Explanation {
         now: format!("{}.{} is {} on {node}{since}{start}", service.key, of.slot, judged.state),
         cause: cause(state, of, &judged, wall),
-        next: next(state, service, of, &judged, wall),
+        next: super::lost::until_adopted(state, of.node).unwrap_or_else(|| next(state, service, of, &judged, wall)),
         detail: warned(of)
             .chain(status.last_log.iter().map(|line| format!("log | {line}")))
             .chain(why_not_elsewhere)

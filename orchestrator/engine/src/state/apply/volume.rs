@@ -21,7 +21,7 @@ pub(super) fn change(state: &mut State, key: &VolumeKey, action: VolumeAction) -
     let until = state.clock.after_ms(LOCK_MS);
     match action {
         VolumeAction::Abandon => abandon(state, key),
-        VolumeAction::Remove => update(state, key, |volume| volume.removing = true),
+        VolumeAction::Remove => remove(state, key),
         VolumeAction::Lock => update(state, key, |volume| volume.locked_until = Some(until)),
         VolumeAction::Unlock => update(state, key, |volume| volume.locked_until = None),
         VolumeAction::MoveTo(node) => {
@@ -73,6 +73,26 @@ fn abandon(state: &mut State, key: &VolumeKey) {
     state.record(name, "volume-abandoned", message);
 }
 
+/// Adoption may have chosen the wrong copy, and an operator corrects it by removing all but one. If that one stayed
+/// abandoned, its service would start empty on any node.
+fn remove(state: &mut State, key: &VolumeKey) {
+    update(state, key, |volume| volume.removing = true);
+    let left = Vec::from_iter(state.volumes_named(&key.project, &key.name).filter(|copy| !copy.removing).cloned());
+    if let [last] = &left[..]
+        && last.abandoned
+        && state.is_node_up(last.key.node)
+        && state.recovery().is_some()
+    {
+        reuse(state, &last.key);
+    }
+}
+
+fn reuse(state: &mut State, key: &VolumeKey) {
+    update(state, key, |volume| volume.abandoned = false);
+    let message = format!("the earlier copy on {} is used again", state.node_name(key.node));
+    state.record(subject(key), "volume-reused", message);
+}
+
 /// A task is created on `node`: the volumes there are the slot's from now on, and those that it leaves are abandoned.
 pub(super) fn follow_task(state: &mut State, service: &Service, slot: Slot, node: NodeId) {
     let named = service.volumes.keys().flat_map(|name| state.volumes_named(&service.key.project, name));
@@ -81,12 +101,7 @@ pub(super) fn follow_task(state: &mut State, service: &Service, slot: Slot, node
         |v: &&Arc<Volume>| if v.key.node == node { v.abandoned } else { !v.abandoned && !state.ties(v, &service.spec) };
     for key in all.filter(changes).map(|v| v.key.clone()).collect::<Vec<_>>() {
         if key.node == node {
-            update(state, &key, |volume| volume.abandoned = false);
-            state.record(
-                subject(&key),
-                "volume-reused",
-                format!("the earlier copy on {} is used again", state.node_name(node)),
-            );
+            reuse(state, &key);
         } else {
             abandon(state, &key);
         }
