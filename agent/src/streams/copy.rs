@@ -75,6 +75,10 @@ async fn destination(target: &StreamTarget<'_>, path: &str) -> Result<(String, S
 async fn resolve(target: &StreamTarget<'_>, path: &str, follow: bool) -> Result<(String, PathKind), StreamError> {
     let mut path = absolute(path);
     let mut kind = target.access.path_kind(&target.container, &path).await?;
+    // Docker answers the same for a missing path and a missing container.
+    if kind == PathKind::Missing && target.access.path_kind(&target.container, "/").await? == PathKind::Missing {
+        return Err(problem(format!("{0} has no container now; see `ctl why {0}`", target.name)));
+    }
     if let (PathKind::Link(to), true) = (&kind, follow) {
         path = to.clone();
         kind = target.access.path_kind(&target.container, &path).await?;

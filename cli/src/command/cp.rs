@@ -55,6 +55,8 @@ async fn upload(session: &mut Session, args: &CpArgs, name: &str, path: &str) ->
         }
         name => name,
     });
+    let is_into_directory = ready.root_name.is_empty() && source.is_some();
+    let written = if is_into_directory { Path::new(path).join(&root) } else { PathBuf::from(path) };
     let (keep_owners, mut signals) = (args.archive, EndSignals::catch()?);
     let packing = spawn_blocking(move || {
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, StreamWriter(&input));
@@ -76,7 +78,7 @@ async fn upload(session: &mut Session, args: &CpArgs, name: &str, path: &str) ->
         copied = async { tokio::try_join!(packed, output.next()) } => copied,
         kind = signals.next() => Err(Failure::new(console::killed_by(kind), "the copy was interrupted")),
     };
-    let partial = format!("`{path}` in {} may be partly written; copy it again or remove it", ready.task);
+    let partial = format!("`{}` in {} may be partly written; copy it again", written.display(), ready.task);
     let (skipped, _) = copied.map_err(|failure| failure.hint(partial))?;
     session.terminal.notes(skipped.iter().map(|path| format!("left out {}: a socket, pipe or device", path.display())));
     session.terminal.say(&format!("copied to {}:{path}", ready.task));
@@ -112,6 +114,11 @@ async fn download(session: &mut Session, args: &CpArgs, name: &str, path: &str) 
     let mut target: PathBuf = session.dir.join(&args.destination).components().collect();
     // A link that the user names is followed, as by cp.
     target = target.canonicalize().unwrap_or(target);
+    // A link that is left leads to something without a name, as /dev/stdout does to a pipe.
+    if target.metadata().is_ok_and(|kind| target.is_symlink() || !(kind.is_file() || kind.is_dir())) {
+        return Err(Failure::refused(format!("cannot write {}: it is a device, pipe or socket", args.destination))
+            .hint("for a file's content, use `ctl cp NAME:PATH - | tar -xO`"));
+    }
     let lacks_directory = args.destination.ends_with('/') && !target.is_dir();
     if target.is_dir() {
         target.push(base_name(path));

@@ -21,10 +21,21 @@ pub fn failures_are_named(laptop: &Laptop) {
     laptop.fails("ctl cp outside web:/no/", 1, "has no directory");
     laptop.fails("ctl cp outside web:/scratch", 1, "in memory");
     laptop.fails("ctl cp tree frozen:/", 1, "read-only");
+    laptop.fails("ctl cp outside frozen:/bin", 1, "`/bin/outside` in p/frozen.1 may be partly written");
     laptop.fails("head -c 100000 big.tar | ctl cp - web:/bin", 1, "partly written");
+    laptop.fails("ln -s /proc/self/fd/1 stdout; ctl cp web:/big stdout", 1, "it is a device, pipe or socket");
+    laptop.ok("test -L stdout");
     let full = laptop.sh("mkdir small; unshare -m sh -c 'mount -t tmpfs -o size=1m none small; echo old >small/big
         ctl cp web:/big small; echo $? $(ls -A small) $(cat small/big)'");
     assert!(full.out == "1 big old" && full.err.contains("No space left"), "{full:?}");
+}
+
+pub fn a_task_that_never_started_is_not_taken_for_empty(laptop: &Laptop) {
+    let manifest = format!("services: {{never: {{image: '{}', entrypoint: [/nonesuch]}}}}", tests::docker::IMAGE);
+    laptop.write("never.yaml", &manifest);
+    laptop.ok("ctl apply -f never.yaml -p q --no-wait");
+    laptop.until("! ctl cp q/never:/shop never 2>said && grep 'has no container now' said");
+    laptop.ok("ctl delete project q --yes");
 }
 
 /// The copy outlasts one of the agent's looks at all containers, during which Docker does not answer for this one.

@@ -31,6 +31,7 @@ fn an_operator_reaches_into_tasks_on_another_host() {
     exec::attach_talks_to_the_main_process(&laptop);
     copy::trees_go_there_and_back(&laptop);
     copy::failures_are_named(&laptop);
+    copy::a_task_that_never_started_is_not_taken_for_empty(&laptop);
     copy::a_long_copy_does_not_hide_its_container(&laptop);
     port_forward::reaches_the_containers_loopback(&laptop);
     rights::hold_and_are_audited(&laptop);
