@@ -166,6 +166,15 @@ pub struct IgnoredArgs {
     pub rest: Vec<String>,
 }
 
+impl IgnoredArgs {
+    /// The options among them that choose files or a project, each after a space.
+    pub fn selection(&self) -> String {
+        let selects =
+            |word: &str| matches!(word.split_once('='), Some(("--file" | "--project" | "--profile" | "--env-file", _)));
+        self.rest.iter().filter(|word| selects(word)).flat_map(|word| [" ", word.as_str()]).collect()
+    }
+}
+
 /// Shells with completion support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Shell {

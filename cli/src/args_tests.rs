@@ -50,12 +50,32 @@ fn a_word_mistyped_is_answered_with_the_one_meant() {
 }
 
 #[test]
+fn up_remembers_its_file_and_project() {
+    let args = Args::of_words("ctl up --file=x.yml --project=shop -d web".split(' ')).expect("is hidden");
+    let Command::Up(up) = args.command else { panic!("another command") };
+    assert_eq!(up.selection(), " --file=x.yml --project=shop");
+}
+
+#[test]
 fn delete_takes_a_thing_or_a_file() {
     for good in ["delete project shop", "delete svc shop/web --yes", "delete -f compose.yaml --volumes"] {
         Args::try_parse_from(format!("ctl {good}").split(' ')).expect(good);
     }
     for bad in ["delete", "delete project", "delete project shop -f compose.yaml", "delete pod x"] {
         Args::try_parse_from(format!("ctl {bad}").split(' ')).expect_err(bad);
+    }
+}
+
+#[test]
+fn n_names_the_project_where_it_is_free() {
+    for (line, names_it) in [
+        ("ctl get pods -n 5", true),
+        ("ctl exec web -n 5 -- id", true),
+        ("ctl logs -n 5", false),
+        ("ctl run web -n 5", false),
+    ] {
+        let matches = Args::command().try_get_matches_from(line.split(' ')).expect(line);
+        assert_eq!(matches.subcommand().expect(line).1.get_one::<String>("project").is_some(), names_it, "{line}");
     }
 }
 

@@ -1,10 +1,11 @@
 //! Accepts options before the verb, where `docker compose` and `kubectl` have them: `ctl -p shop ps`. Pure.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 use clap::CommandFactory;
 
-use crate::args::Args;
+use crate::args::{Args, ManifestArgs};
 use crate::exit::Failure;
 
 /// The long name of an option that may lead. Each takes a value.
@@ -18,7 +19,13 @@ fn long_name(flag: &str) -> Option<&str> {
 }
 
 /// Moves leading options behind the verb. One that the verb does not take is refused, never dropped.
-pub fn move_behind_verb(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
+///
+/// For a verb that reads no file but takes a project, files stand for the project that `project_of` finds in them.
+pub fn move_behind_verb(
+    words: Vec<OsString>,
+    project_of: impl FnOnce(&ManifestArgs) -> Result<String, Failure>,
+) -> Result<Vec<OsString>, Failure> {
+    let project: String;
     let word = |at: usize| words.get(at)?.to_str();
     let (mut options, mut verb_at) = (Vec::new(), 1);
     while let Some(typed) = word(verb_at) {
@@ -39,6 +46,16 @@ pub fn move_behind_verb(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> 
     let (mut verb, mut rest_at) = (&root, verb_at);
     while let Some(deeper) = word(rest_at).and_then(|name| verb.find_subcommand(name)) {
         (verb, rest_at) = (deeper, rest_at + 1);
+    }
+    let paths = |wanted: &str| -> Vec<PathBuf> {
+        options.iter().filter(|option| option.0 == wanted).map(|option| PathBuf::from(option.1)).collect()
+    };
+    let (file, env_file) = (paths("file"), paths("env-file"));
+    if takes(verb, "project") && !takes(verb, "file") && !(file.is_empty() && env_file.is_empty()) {
+        let named = options.iter().rfind(|option| option.0 == "project").map(|option| option.1.to_owned());
+        project = project_of(&ManifestArgs { file, env_file, project: named, profile: Vec::new() })?;
+        options.retain(|option| !matches!(option.0, "file" | "env-file" | "project"));
+        options.push(("project", project.as_str()));
     }
     if rest_at == verb_at {
         // An unknown verb, which the parser must see first to answer it.
@@ -62,7 +79,8 @@ mod tests {
     use super::*;
 
     fn moved(line: &str) -> Result<String, Failure> {
-        let words = move_behind_verb(line.split(' ').map(OsString::from).collect())?;
+        let project_of = |args: &ManifestArgs| Ok(format!("of-{}", args.file[0].display()));
+        let words = move_behind_verb(line.split(' ').map(OsString::from).collect(), project_of)?;
         Ok(Vec::from_iter(words.iter().map(|word| word.to_string_lossy())).join(" "))
     }
 
@@ -85,7 +103,9 @@ mod tests {
     #[test]
     fn a_file_is_not_dropped_or_taken_for_follow() {
         for verb in ["stop", "logs"] {
-            let hints = moved(&format!("ctl -f staging.yml {verb} web")).unwrap_err().hints;
+            let meant = format!("ctl {verb} --project=of-staging.yml web");
+            assert_eq!(moved(&format!("ctl -f staging.yml {verb} web")).unwrap(), meant);
+            let hints = moved(&format!("ctl --profile debug {verb} web")).unwrap_err().hints;
             assert!(hints[0].contains(&format!("`ctl {verb} -p PROJECT`")), "{hints:?}");
         }
     }

@@ -57,7 +57,10 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
         report(&mut Terminal::of_process(), &failure);
         ExitCode::from(failure.exit)
     };
-    let words = match leading_options::move_behind_verb(words) {
+    let project_of = |files: &args::ManifestArgs| -> Result<String, Failure> {
+        manifest_loader::project_of(&Session::of_process(args::Target::default())?, files)
+    };
+    let words = match leading_options::move_behind_verb(words, project_of) {
         Ok(words) => words,
         Err(failure) => return refuse(failure),
     };
@@ -167,6 +170,11 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         },
         Command::Completion(args) => command::completion::run(session, args),
         Command::Version(args) => command::version::run(session, args).await,
+        // The usual hints mean the file of this directory, which may be another project.
+        Command::Up(args) if !args.selection().is_empty() => {
+            Err(elsewhere("up", &[format!("ctl apply{}", args.selection()).as_str()]))
+        }
+        Command::Down(args) if !args.selection().is_empty() => Err(elsewhere("down", &["ctl delete project PROJECT"])),
         Command::Up(_) => Err(elsewhere("up", &["ctl apply", "ctl dev"])),
         Command::Down(_) => Err(elsewhere("down", &["ctl delete -f compose.yaml", "ctl dev down"])),
         Command::Rm(_) => Err(elsewhere("rm", &["ctl delete service SERVICE", "ctl delete project PROJECT"])),

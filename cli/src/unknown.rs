@@ -76,7 +76,6 @@ const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("config use-context", &["ctl context use NAME"]),
     ("delete pod", &["ctl restart SERVICE"]),
     ("get endpoints", &["ctl ps -o wide"]),
-    ("get -n", &["ctl get tasks -p PROJECT"]),
     ("get ingress", &["ctl get routes"]),
     ("compose", &["ctl apply", "ctl ps"]),
     ("get -l", &["ctl get tasks -p PROJECT", "ctl ps SERVICE"]),

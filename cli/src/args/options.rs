@@ -49,7 +49,13 @@ impl ManifestArgs {
 pub struct InProject {
     /// Only this project
     #[arg(long, short, aliases = ["namespace", "project-name"], value_name = "NAME", add = NameKind::Projects)]
+    #[arg(short_alias = 'n')]
     pub project: Option<String>,
+}
+
+/// For commands in which `-n` is not kubectl's name for `--project`.
+pub(super) fn without_n(project: clap::Arg) -> clap::Arg {
+    project.short_alias(None::<char>)
 }
 
 /// Forms of output.

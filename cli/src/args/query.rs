@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 
-use super::options::{DataOutput, InProject, Output};
+use super::options::{DataOutput, InProject, Output, without_n};
 use crate::exit::Failure;
 use crate::name::kind::NameKind;
 use crate::time::{parse_duration, parse_moment};
@@ -171,7 +171,7 @@ pub enum WhyKind<'a> {
 }
 
 #[derive(Debug, ClapArgs)]
-#[command(after_help = EVENTS_HELP)]
+#[command(after_help = EVENTS_HELP, mut_arg("project", without_n))]
 pub struct EventsArgs {
     /// Only about this and its parts: a service, a slot, a project or a node
     #[arg(add = NameKind::Anything)]
@@ -192,7 +192,7 @@ pub struct EventsArgs {
 }
 
 #[derive(Debug, ClapArgs)]
-#[command(after_help = LOGS_HELP)]
+#[command(after_help = LOGS_HELP, mut_arg("project", without_n))]
 pub struct LogsArgs {
     /// [PROJECT/]SERVICE[.SLOT] or PROJECT; several are merged by time [default: the project of this directory]
     #[arg(add = NameKind::Slots)]
@@ -203,7 +203,7 @@ pub struct LogsArgs {
     #[arg(long, short)]
     pub follow: bool,
     /// Only the last so many lines of each container
-    #[arg(long, short = 'n', value_name = "N")]
+    #[arg(long, short = 'n', value_name = "N", value_parser = line_count)]
     pub tail: Option<u64>,
     /// Only what was written since then: 5m ago, or 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_moment)]
@@ -278,6 +278,10 @@ pub struct LookupArgs {
     /// Node to ask [default: the first that is ready]
     #[arg(long, add = NameKind::Nodes)]
     pub node: Option<String>,
+}
+
+fn line_count(text: &str) -> Result<u64, &'static str> {
+    text.parse().map_err(|_| "write a number of lines; a project is named with -p")
 }
 
 const GET_HELP: &str = "\

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args as ClapArgs;
 
-use super::options::{InProject, Output};
+use super::options::{InProject, Output, without_n};
 use crate::name::kind::NameKind;
 use crate::time::parse_duration;
 
@@ -97,7 +97,7 @@ pub struct PortForwardArgs {
 }
 
 #[derive(Debug, ClapArgs)]
-#[command(after_help = RUN_HELP)]
+#[command(after_help = RUN_HELP, mut_arg("project", without_n))]
 pub struct RunArgs {
     /// [PROJECT/]SERVICE
     #[arg(add = NameKind::Services)]

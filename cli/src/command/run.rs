@@ -11,6 +11,7 @@ use crate::args::RunArgs;
 use crate::client::Client;
 use crate::console::{self, ConsoleEnd, EndSignals, ProcessOwner};
 use crate::exit::{Exit, Failure};
+use crate::manifest::split_command;
 use crate::name::ResolvedName;
 use crate::session::Session;
 
@@ -26,6 +27,8 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
     if args.detach {
         (process.stdin, process.terminal) = (args.process.interactive, process.terminal.filter(|_| args.process.tty));
     }
+    let entrypoint = args.entrypoint.as_deref().map(split_command).transpose();
+    let entrypoint = entrypoint.map_err(|problem| Failure::usage(format!("--entrypoint {problem}")))?;
     let (client, of) = exec::find(session, &args.scope, &args.service).await?;
     let name = one_off_name(&of, args.name.clone())?;
     let request = v1::RunRequest {
@@ -33,10 +36,7 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
         service: Some(of.key),
         name: name.key.service.clone(),
         process: Some(process),
-        entrypoint: args
-            .entrypoint
-            .as_ref()
-            .map(|text| v1::StringList { items: text.split_whitespace().map(str::to_owned).collect() }),
+        entrypoint: entrypoint.map(|split| v1::StringList { items: split.words }),
         attach: !args.detach,
         remove: args.rm,
     };

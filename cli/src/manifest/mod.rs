@@ -39,6 +39,7 @@ pub use check::{CheckReport, KeyReport, KeyVerdict, Support, check};
 pub use files::{Disk, ENV_FILES_VARIABLE, chosen};
 pub use problem::{Notice, Position, Problem};
 pub use spans::Spans;
+pub(crate) use words::split_command;
 
 use lower::context::Context;
 
