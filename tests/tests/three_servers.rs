@@ -1,5 +1,6 @@
 //! Promise: three servers are one cluster: any of them answers, one may go, and what was acknowledged stays.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
 use agent::clock::Clock;
@@ -15,6 +16,7 @@ use proto::join_token::{JoinToken, TokenKind};
 use proto::v1;
 use tests::council::Council;
 use tests::site::{now_ms, shop, until};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -42,7 +44,7 @@ async fn context(council: &Council, by: usize, servers: Vec<String>) -> Contexts
         kind: "operator".into(),
         uses: 1,
         valid_ms: 600_000,
-        role: "viewer".into(),
+        role: "deployer".into(),
         name: "ada".into(),
         ..Default::default()
     };
@@ -240,5 +242,44 @@ async fn a_context_that_was_told_of_one_server_learns_of_the_others() {
     assert_eq!(look().await.expect("answers").servers.len(), 3);
     council.stop(0).await;
     assert_eq!(look().await.expect("another answers").servers.len(), 3);
+    council.shutdown().await;
+}
+
+/// Passes connections on to `server`; once `deaf` is cancelled, only what the client says.
+async fn relay(listener: TcpListener, server: SocketAddr, deaf: CancellationToken) -> std::io::Result<()> {
+    let mut connections = tokio::task::JoinSet::new();
+    loop {
+        let (mut from, mut to, deaf) = (listener.accept().await?.0, TcpStream::connect(server).await?, deaf.clone());
+        connections.spawn(async move {
+            tokio::select! {
+                biased;
+                () = deaf.cancelled() => {}
+                _ = tokio::io::copy_bidirectional(&mut from, &mut to) => return,
+            }
+            let _ = tokio::io::copy(&mut from, &mut to).await;
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_whose_answer_is_lost_is_sent_to_another_server() {
+    let council = Council::of(3).await;
+    until("three vote", async || council.voters().await.filter(|(voters, _)| *voters == 3)).await;
+    let (listener, deaf) = (TcpListener::bind("127.0.0.1:0").await.expect("binds"), CancellationToken::new());
+    let address = listener.local_addr().expect("it is bound").to_string();
+    let relaying = tokio::spawn(relay(listener, council.operators(0), deaf.clone()));
+    let contexts = context(&council, 0, vec![address]).await;
+    let remote = contexts.open("prod").await.expect("opens");
+    let client = Client::remote("prod", &remote, contexts).await.expect("connects");
+    assert_eq!(client.snapshot("", 0).await.expect("answers").servers.len(), 3);
+    deaf.cancel();
+    let breaking = async {
+        until("it is applied", async || council.snapshot(1).await.ok()?.projects.pop()).await;
+        relaying.abort();
+    };
+    // Under another request id it would be refused, since the project exists.
+    let (answer, ()) = tokio::join!(client.apply(shop(Vec::new()), false, Some(0)), breaking);
+    assert!(answer.expect("it is sent again").changed);
+    assert!(remote.turn() > 0, "no server was passed over");
     council.shutdown().await;
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use serde_json::Value;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{Said, project, service};
 use tests::docker::host::Host;
@@ -119,6 +120,9 @@ fn the_quorum(cluster: &Cluster) {
     let host = &cluster.hosts[2];
     assert!(on_host(host, "server recover").expect(1).err.contains("has a leader"));
     cluster.hosts[..2].iter().for_each(lose_disk);
+    let servers: Value = serde_json::from_str(&ctl(host, "get servers --stale -o json").expect(0).out).expect("JSON");
+    let own = servers["items"].as_array().expect("a list").iter().find(|server| server.to_string().contains("\"h2\""));
+    assert!(own.and_then(|own| own["last_log"].as_u64()) > Some(0), "{servers}");
     timed("recover", host, || on_host(host, "server recover"));
     join_others(cluster, 2);
 }
@@ -182,6 +186,40 @@ fn all_servers_to_new_hosts(mut cluster: Cluster) {
     until_connected(new);
     new.apply(&shop(3, 2));
     assert_eq!(on_engines(&cluster), before);
+}
+
+/// Forcing an adoption replaces the silent node's web servers, so this has a cluster of its own.
+fn the_key_and_a_node_and_then_the_backup() {
+    let cluster = three_servers();
+    let host = &cluster.hosts[0];
+    host.apply(&blog());
+    host.apply(&project("shop", &[web("web", 8080, 3)]));
+    let of_database =
+        || Vec::from_iter(on_engines(&cluster).into_iter().flatten().filter(|line| line.contains("blog")));
+    let before = of_database();
+    ctl(host, "server backup backup").expect(0);
+    cluster.hosts.iter().for_each(lose_disk);
+    on_host(host, "server restore backup --new-key").expect(4);
+    join_as_server(&cluster, 1, 0);
+    eventually("only h2 is missing", || ctl(host, "cluster adopt --timeout 1s").err.contains("no report yet from h2"));
+    ctl(host, "cluster adopt --force").expect(0);
+    join_as_server(&cluster, 2, 0);
+    ctl(host, "cluster adopt --timeout 40s").expect(0);
+    until_whole(&cluster);
+    host.apply(&blog());
+    assert_eq!(of_database(), before);
+
+    cluster.hosts.iter().for_each(lose_disk);
+    let line = on_host(host, "cluster init --adopt --servers 3").expect(0).out;
+    for other in &cluster.hosts[1..] {
+        let token = line.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=...");
+        std::fs::write(other.engine.beside().join("token"), token).expect("writable");
+        on_host(other, &format!("cluster join {} --token-file token --reset-server", Cluster::address(0))).expect(0);
+    }
+    ctl(host, "cluster adopt --timeout 40s").expect(0);
+    until_whole(&cluster);
+    host.apply(&blog());
+    assert_eq!(of_database(), before);
 }
 
 fn until_connected(host: &Host) {
@@ -255,5 +293,8 @@ fn the_cluster_comes_back_with_its_containers_untouched() {
     assert_eq!(volumes(), before.2);
     if count > losses.len() {
         all_servers_to_new_hosts(cluster);
+    }
+    if count > losses.len() + 1 {
+        the_key_and_a_node_and_then_the_backup();
     }
 }
