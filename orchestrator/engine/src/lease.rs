@@ -17,6 +17,8 @@ pub const RECONNECT_ALLOWANCE_MS: u64 = 10_000;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leases {
     until: BTreeMap<NodeId, Time>,
+    /// The last heartbeat of each node, or else the start of its first lease.
+    last_contact: BTreeMap<NodeId, Time>,
     /// When the leases were last checked for expiry.
     judged_at: Time,
 }
@@ -26,7 +28,7 @@ pub struct Leases {
 impl Leases {
     /// A new leader's leases: every node that is up gets one, with extra time to reconnect.
     pub fn new_term(state: &State, now: Time) -> Leases {
-        let mut leases = Leases { until: BTreeMap::new(), judged_at: now };
+        let mut leases = Leases { judged_at: now, ..Leases::default() };
         leases.meet(state, now);
         leases
     }
@@ -35,9 +37,11 @@ impl Leases {
     pub fn meet(&mut self, state: &State, now: Time) {
         for removed in state.removed_nodes() {
             self.until.remove(removed);
+            self.last_contact.remove(removed);
         }
         for node in state.nodes().filter(|node| node.is_up()) {
             self.until.entry(node.info.id).or_insert(now.after_ms(LEASE_MS + RECONNECT_ALLOWANCE_MS));
+            self.last_contact.entry(node.info.id).or_insert(now);
         }
     }
 
@@ -45,6 +49,7 @@ impl Leases {
     pub fn heard(&mut self, node: NodeId, now: Time) {
         let until = self.until.entry(node).or_insert(now);
         *until = now.after_ms(LEASE_MS);
+        self.last_contact.insert(node, now);
     }
 
     /// Grants a grace period when a connection closes, since the agent may be restarting. An expired lease is not
@@ -78,6 +83,11 @@ impl Leases {
         self.until.get(&node).is_some_and(|until| now < *until)
     }
 
+    /// Whether it has sent nothing for the length of a lease. It may still have one, to reconnect or to restart.
+    pub fn is_overdue(&self, node: NodeId, now: Time) -> bool {
+        self.last_contact.get(&node).is_none_or(|last| now.since_ms(*last) >= LEASE_MS)
+    }
+
     /// When the node's lease expires.
     pub fn ends(&self, node: NodeId) -> Option<Time> {
         self.until.get(&node).copied()
@@ -105,6 +115,7 @@ mod tests {
         leases.heard(NODE, Time(0));
         leases.closed(NODE, Time(100));
         assert!(leases.is_kept(NODE, Time(100 + LEASE_MS)));
+        assert_eq!([LEASE_MS - 1, LEASE_MS].map(|ms| leases.is_overdue(NODE, Time(ms))), [false, true]);
         assert!(!leases.is_kept(NODE, Time(100 + CLOSED_GRACE_MS)));
         leases.heard(NODE, Time(200));
         assert_eq!(leases.ends(NODE), Some(Time(200 + LEASE_MS)), "a heartbeat takes the usual lease up again");

@@ -63,8 +63,10 @@ fn is_false_alarm(state: &State, leases: &Leases, now: Time) -> bool {
     })
 }
 
+/// Nodes that were cut off together count together, also if some have more time because the leader is new.
 fn is_silent(node: &Node, leases: &Leases, now: Time) -> bool {
-    !leases.is_kept(node.info.id, now.after_ms(LEASES_APART_MS))
+    let soon = now.after_ms(LEASES_APART_MS);
+    !leases.is_kept(node.info.id, soon) || leases.is_overdue(node.info.id, soon)
 }
 
 /// How many of how many nodes it applies to, if that is more than half and at least two. Nodes that are drained, or were
