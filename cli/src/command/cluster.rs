@@ -169,18 +169,20 @@ pub(super) async fn start_both(
     if let Some(token) = token {
         server.extend(["--token-file".into(), save_token(&layout.run, token)?.into()]);
     }
-    let mut begun = processes::begin(&layout, Role::Server, &program, &server).await?;
+    let begun = processes::begin(&layout, Role::Server, &program, &server).await?;
     tell(session, "server", &begun, &layout, Role::Server);
+    let mut started = vec![(Role::Server, begun)];
     let answers = async || Client::connect(&layout.api_socket()).await.map(drop).map_err(|e| e.to_string());
-    let answered =
-        processes::until(&layout, Role::Server, &mut begun, READY_WITHIN, "waiting for the server", answers).await;
+    let answered = processes::until(&layout, &mut started, READY_WITHIN, "waiting for the server", answers).await;
     // The server has read it, if there was one.
     let _ = std::fs::remove_file(layout.run.join(TOKEN_FILE));
     answered?;
-    let mut begun = processes::begin(&layout, Role::Agent, &program, &layout.agent_words(&location, &words)).await?;
+    let begun = processes::begin(&layout, Role::Agent, &program, &layout.agent_words(&location, &words)).await?;
     tell(session, "agent", &begun, &layout, Role::Agent);
+    // The server may still end: it binds its socket before it opens its log.
+    started.push((Role::Agent, begun));
     let ready = async || own_node_ready(&layout).await;
-    processes::until(&layout, Role::Agent, &mut begun, READY_WITHIN, "waiting for the node", ready).await?;
+    processes::until(&layout, &mut started, READY_WITHIN, "waiting for the node", ready).await?;
     Ok(program)
 }
 
@@ -285,10 +287,10 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
             if let Some(file) = token_file(session, args, &layout, token.as_deref())? {
                 line.extend(["--token-file".into(), file.into()]);
             }
-            let mut begun = processes::begin(&layout, Role::Agent, &program, &line).await?;
+            let begun = processes::begin(&layout, Role::Agent, &program, &line).await?;
             tell(session, "agent", &begun, &layout, Role::Agent);
             let known = async || if is_accepted() { Ok(()) } else { Err("no server has accepted it".to_owned()) };
-            processes::until(&layout, Role::Agent, &mut begun, READY_WITHIN, "joining the cluster", known).await?;
+            processes::until(&layout, &mut [(Role::Agent, begun)], READY_WITHIN, "joining the cluster", known).await?;
             session.terminal.say("this host has joined; `ctl get nodes` on a server's host shows it");
         }
     }

@@ -154,30 +154,36 @@ async fn stop(layout: &Layout, role: Role, process: i32) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Polls until `holds` succeeds. Fails on timeout, or if the started program exits.
+/// Polls until `holds` succeeds. Fails if one of the started programs exits, or on timeout, with the log of the last.
 pub async fn until(
     layout: &Layout,
-    role: Role,
-    begun: &mut StartedProgram,
+    started: &mut [(Role, StartedProgram)],
     within: Duration,
     what: &str,
     mut holds: impl AsyncFnMut() -> Result<(), String>,
 ) -> Result<(), Failure> {
     let end = Instant::now() + within;
+    let with_log = |failure: Failure, role| {
+        let log = layout.log_file(role);
+        failure.lines(log_tail(&log)).hint(format!("see {}", log.display()))
+    };
     loop {
         let Err(why) = holds().await else { return Ok(()) };
-        if let StartedProgram::Started(child) = begun
-            && let Ok(Some(status)) = child.try_wait()
-        {
-            let _ = std::fs::remove_file(layout.pid_file(role));
-            return Err(Failure::refused(format!("the {} ended ({status})", role.program()))
-                .lines(log_tail(&layout.log_file(role)))
-                .hint(format!("see {}", layout.log_file(role).display())));
+        for (role, begun) in started.iter_mut() {
+            if let StartedProgram::Started(child) = begun
+                && let Ok(Some(status)) = child.try_wait()
+            {
+                let _ = std::fs::remove_file(layout.pid_file(*role));
+                return Err(with_log(Failure::refused(format!("the {} ended ({status})", role.program())), *role));
+            }
         }
         if Instant::now() >= end {
-            return Err(Failure::new(Exit::TimedOut, format!("{what}: timed out after {} s: {why}", within.as_secs()))
-                .lines(log_tail(&layout.log_file(role)))
-                .hint(format!("see {}", layout.log_file(role).display())));
+            let failure =
+                Failure::new(Exit::TimedOut, format!("{what}: timed out after {} s: {why}", within.as_secs()));
+            return Err(match started.last() {
+                Some((role, _)) => with_log(failure, *role),
+                None => failure,
+            });
         }
         sleep(POLL).await;
     }
@@ -288,11 +294,11 @@ mod tests {
         let layout = Layout::below(dir.path());
         make_dirs(&layout).expect("makes");
         std::fs::write(layout.log_file(Role::Server), "first\nport 7420 is taken\n").expect("writes");
-        let mut begun = StartedProgram::Started(Command::new("false").spawn().expect("starts"));
+        let server = StartedProgram::Started(Command::new("false").spawn().expect("starts"));
+        let mut started = [(Role::Server, server), (Role::Agent, StartedProgram::Runs)];
         let never = async || Err("not yet".to_owned());
         let patience = Duration::from_secs(20);
-        let failure =
-            until(&layout, Role::Server, &mut begun, patience, "ready", never).await.expect_err("it has ended");
+        let failure = until(&layout, &mut started, patience, "ready", never).await.expect_err("it has ended");
         assert!(failure.message.starts_with("the orchestrator ended"), "{}", failure.message);
         assert_eq!(failure.detail, ["  | first", "  | port 7420 is taken"]);
     }
