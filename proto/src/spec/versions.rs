@@ -123,7 +123,7 @@ mod tests {
     fn the_samples_write_every_field_that_is_declared() {
         let written = written().to_string();
         let sources = [
-            include_str!("../spec.rs"),
+            include_str!("mod.rs"),
             include_str!("connectivity.rs"),
             include_str!("container.rs"),
             include_str!("failover.rs"),

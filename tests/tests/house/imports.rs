@@ -98,7 +98,7 @@ const FENCES: &[Fence] = &[
     Fence {
         name: &["redb"],
         within: "",
-        may: &["orchestrator/src/raft/log_store.rs"],
+        may: &["orchestrator/src/raft/log_store/mod.rs"],
         instead: "go through raft's log store, the only file that opens the database",
     },
     Fence {
@@ -116,12 +116,7 @@ const FENCES: &[Fence] = &[
     Fence {
         name: &["bollard"],
         within: "",
-        may: &[
-            "agent/src/runtime/docker.rs",
-            "agent/src/runtime/docker/",
-            "agent/src/runtime/translate.rs",
-            "agent/src/runtime/translate/",
-        ],
+        may: &["agent/src/runtime/docker/", "agent/src/runtime/translate/"],
         instead: "use the trait agent::runtime::ContainerRuntime",
     },
     Fence {
@@ -257,13 +252,13 @@ fn an_engine_that_acts_is_noticed() {
 fn a_climbed_fence_is_noticed() {
     for (path, text) in [
         ("orchestrator/src/raft/codec.rs", "use redb::Database;"),
-        ("orchestrator/src/raft/log_store.rs", "use sled::Db;"),
-        ("orchestrator/src/leader.rs", "fn f(r: openraft::Raft<T>) {}"),
+        ("orchestrator/src/raft/log_store/mod.rs", "use sled::Db;"),
+        ("orchestrator/src/leader/mod.rs", "fn f(r: openraft::Raft<T>) {}"),
         ("agent/src/worker/mod.rs", "use bollard::{Docker};"),
         ("cli/src/command/apply.rs", "use orchestrator::engine::State;"),
         ("cli/src/command/logs.rs", "fn f() { agent::run(); }"),
         ("agent/src/node.rs", "use orchestrator::server;"),
-        ("orchestrator/src/leader.rs", "use super::server::Running;"),
+        ("orchestrator/src/leader/mod.rs", "use super::server::Running;"),
         ("orchestrator/src/api/words.rs", "use crate::dispatcher::Sessions;"),
         ("orchestrator/src/dispatcher/session.rs", "use super::super::api::words;"),
     ] {
@@ -272,7 +267,7 @@ fn a_climbed_fence_is_noticed() {
         assert!(broken[0].starts_with(&format!("{path}:1: `")), "{broken:?}");
     }
     for (path, text) in [
-        ("orchestrator/src/raft/log_store.rs", "use redb::Database;\nuse openraft::storage;"),
+        ("orchestrator/src/raft/log_store/mod.rs", "use redb::Database;\nuse openraft::storage;"),
         ("agent/src/runtime/docker/exec.rs", "use bollard::Docker;"),
         ("cli/src/dev/cluster.rs", "use orchestrator::server::start;\nfn f() { agent::run(); }"),
         ("agent/src/dns/tcp.rs", "use super::server::Shared;"),

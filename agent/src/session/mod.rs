@@ -500,5 +500,4 @@ impl<'a> Connection<'a> {
 }
 
 #[cfg(test)]
-#[path = "session_tests.rs"]
 mod tests;
