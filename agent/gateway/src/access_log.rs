@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use proto_route::AccessLogFormat;
 
 use crate::config::RouteConfig;
-use crate::locked;
+use crate::lock::locked;
 use crate::metrics::Sample;
 
 const WRITE_EVERY: Duration = Duration::from_millis(200);

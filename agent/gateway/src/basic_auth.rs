@@ -14,13 +14,14 @@ use ring::hmac;
 use tokio::sync::Semaphore;
 
 use crate::error_page::ErrorPage;
-use crate::locked;
-use crate::middleware::{EarlyResponse, too_many_requests};
+use crate::lock::locked;
+use crate::own_response::{EarlyResponse, too_many_requests, with_header};
 use crate::rate_limit::RateLimiter;
 
 const CREDENTIALS_MAX_BYTES: usize = 512;
 const ATTEMPTS: RateLimit = RateLimit { average: 2, period_ms: 1_000, burst: 20 };
 const TURN_WITHIN: Duration = Duration::from_secs(10);
+const UNAUTHORIZED: ErrorPage = ErrorPage(StatusCode::UNAUTHORIZED, "A user and password are needed.");
 
 static HASHING: Semaphore = Semaphore::const_new(1);
 
@@ -52,9 +53,7 @@ impl PasswordCheck {
         }
         match verdict {
             Ok(true) => None,
-            Ok(false) => Some(
-                ErrorPage(StatusCode::UNAUTHORIZED, "A user and password are needed.").with(self.challenge.clone()),
-            ),
+            Ok(false) => Some(with_header(UNAUTHORIZED, self.challenge.clone())),
             Err(wait) => Some(too_many_requests(wait)),
         }
     }

@@ -1,25 +1,13 @@
-//! gzip for text that the service has not compressed itself. Each part is sent on as it comes, so streams stay streams.
-
-use std::io::Write;
-use std::task::{Context, Poll, ready};
+//! Chooses gzip for text that the service has not compressed itself.
 
 use bytes::Bytes;
-use flate2::{Compression, write::GzEncoder};
 use http::header::{
     ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, VARY,
 };
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use hyper::body::Frame;
 
-use crate::body::{Content, NextFrame};
-use crate::request::{has_token, header_value, tokens};
-
-#[derive(Debug)]
-pub struct Gzip {
-    content: Content,
-    /// `None` after the end.
-    encoder: Option<GzEncoder<Vec<u8>>>,
-}
+use crate::content::{Content, Gzip};
+use crate::headers::{has_token, header_value, tokens};
 
 pub fn is_accepted(request: &HeaderMap) -> bool {
     tokens(request, &ACCEPT_ENCODING).any(|offer| {
@@ -46,8 +34,7 @@ pub fn apply(response: &mut Response<Content>, is_accepted: bool, min_bytes: u64
         *tag = header_value([b"W/", tag.as_bytes()].concat());
     }
     let content = std::mem::replace(response.body_mut(), Content::Own(Bytes::new()));
-    let encoder = Some(GzEncoder::new(Vec::new(), Compression::new(2)));
-    *response.body_mut() = Content::Gzip(Box::new(Gzip { content, encoder }));
+    *response.body_mut() = Content::Gzip(Box::new(Gzip::new(content)));
 }
 
 fn is_compressible(headers: &HeaderMap) -> bool {
@@ -59,17 +46,4 @@ fn is_compressible(headers: &HeaderMap) -> bool {
         && !kind.starts_with("application/grpc")
         && !headers.contains_key(CONTENT_ENCODING)
         && !has_token(headers, &CACHE_CONTROL, "no-transform")
-}
-
-impl Gzip {
-    pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> NextFrame {
-        let Some(encoder) = &mut self.encoder else { return Poll::Ready(None) };
-        let compressed = match ready!(self.content.poll_frame(cx)?).and_then(|frame| frame.into_data().ok()) {
-            Some(data) => {
-                encoder.write_all(&data).and_then(|()| encoder.flush()).map(|()| std::mem::take(encoder.get_mut()))
-            }
-            None => self.encoder.take().map_or(Ok(Vec::new()), GzEncoder::finish),
-        };
-        Poll::Ready(Some(compressed.map(|bytes| Frame::data(bytes.into()))))
-    }
 }

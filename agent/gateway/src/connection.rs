@@ -5,10 +5,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, Method};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -18,41 +18,31 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
-use crate::body::Stall;
 use crate::client_stream::ClientStream;
+use crate::clients::{ClientConnection, Traffic};
 use crate::config::Entrypoint;
-use crate::limits::{HEAD_MAX_BYTES, HEAD_WITHIN, KEEP_ALIVE, Permit, STREAMS_MAX};
-use crate::request::header_value;
-use crate::server::Shared;
-use crate::table::ServedRoute;
+use crate::limits::{BUFFER_BYTES, HEAD_MAX_BYTES, HEAD_WITHIN, KEEP_ALIVE, Permit, STREAMS_MAX};
+use crate::stall::Stall;
+use crate::table::{CurrentTable, ServedRoute};
 use crate::tls::ACME_PROTOCOL;
 use crate::{exchange, forward, proxy_protocol};
 
-/// How much of a request or response may wait in memory for a slow reader.
-pub const BUFFER_BYTES: usize = 128 << 10;
-
-/// What the requests of one connection share.
+/// What every connection is served with.
 #[derive(Debug)]
-pub struct ClientConnection {
-    pub shared: Arc<Shared>,
-    pub entrypoint: Entrypoint,
-    pub peer: SocketAddr,
-    pub peer_header: HeaderValue,
-    pub in_flight: AtomicU64,
-    /// Grows with every request and every part of a body.
-    pub progress: AtomicU64,
-    /// The longest idle timeout among its requests.
-    pub idle_timeout_s: AtomicU64,
+pub struct Frontend {
+    pub table: Arc<CurrentTable>,
+    pub tls: Arc<rustls::ServerConfig>,
+    pub traffic: Arc<Traffic>,
 }
 
 /// An error only ends the connection: it is the client's doing, and not worth a line in the log.
 pub async fn serve(
-    shared: Arc<Shared>,
+    frontend: Arc<Frontend>,
     socket: tokio::net::TcpStream,
     mut peer: SocketAddr,
     permit: Permit,
 ) -> io::Result<()> {
-    let (entrypoint, deadline, table) = (permit.entrypoint, Instant::now() + HEAD_WITHIN, shared.table.get());
+    let (entrypoint, deadline, table) = (permit.entrypoint, Instant::now() + HEAD_WITHIN, frontend.table.get());
     let mut stream = ClientStream::new(socket, permit);
     if table.config.settings.proxy_protocol && table.trusts(peer.ip()) {
         peer = timeout_at(deadline, stream.proxied_client()).await??.unwrap_or(peer);
@@ -67,24 +57,28 @@ pub async fn serve(
         }
     }
     drop(table);
-    let (peer_header, [in_flight, progress, idle_timeout_s]) =
-        (header_value(peer.ip().to_string()), <[AtomicU64; 3]>::default());
-    let client =
-        Arc::new(ClientConnection { shared, entrypoint, peer, peer_header, in_flight, progress, idle_timeout_s });
+    let client = Arc::new(ClientConnection::new(Arc::clone(&frontend.traffic), entrypoint, peer));
     match entrypoint {
-        Entrypoint::Https => Box::pin(serve_tls(client, stream, deadline)).await?,
-        Entrypoint::Http => serve_http(client, timeout_at(deadline, stream.is_http2()).await??, stream).await,
+        Entrypoint::Https => Box::pin(serve_tls(&frontend, client, stream, deadline)).await?,
+        Entrypoint::Http => {
+            serve_http(&frontend, client, timeout_at(deadline, stream.is_http2()).await??, stream).await
+        }
     }
     Ok(())
 }
 
-async fn serve_tls(client: Arc<ClientConnection>, stream: ClientStream, deadline: Instant) -> io::Result<()> {
-    let acceptor = TlsAcceptor::from(Arc::clone(&client.shared.tls));
+async fn serve_tls(
+    frontend: &Frontend,
+    client: Arc<ClientConnection>,
+    stream: ClientStream,
+    deadline: Instant,
+) -> io::Result<()> {
+    let acceptor = TlsAcceptor::from(Arc::clone(&frontend.tls));
     let mut stream = Box::new(timeout_at(deadline, acceptor.accept(stream)).await??);
     stream.get_mut().1.set_buffer_limit(Some(2 * BUFFER_BYTES));
     match stream.get_ref().1.alpn_protocol() {
         Some(ACME_PROTOCOL) => timeout_at(deadline, stream.shutdown()).await??,
-        protocol => serve_http(client, protocol == Some(b"h2"), stream).await,
+        protocol => serve_http(frontend, client, protocol == Some(b"h2"), stream).await,
     }
     Ok(())
 }
@@ -100,14 +94,15 @@ async fn pass_through(mut client: ClientStream, peer: SocketAddr, route: &Served
 }
 
 async fn serve_http(
+    frontend: &Frontend,
     client: Arc<ClientConnection>,
     is_http2: bool,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) {
     let (stream, served) = (TokioIo::new(stream), Arc::clone(&client));
     let service = service_fn(move |request| {
-        let client = Arc::clone(&served);
-        async move { Ok::<_, Infallible>(exchange::answer(client, request).await) }
+        let (client, table) = (Arc::clone(&served), frontend.table.get());
+        async move { Ok::<_, Infallible>(exchange::answer(client, table, request).await) }
     });
     if is_http2 {
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -146,7 +141,7 @@ async fn supervise<C: Future>(
             return;
         }
         // A busy HTTP/1 client is told in its next response: closing now could cross a request on its way.
-        let must_leave = client.shared.draining.load(Relaxed) && (is_http2 || (progress > 0 && !quiet.is_zero()));
+        let must_leave = client.traffic.draining.load(Relaxed) && (is_http2 || (progress > 0 && !quiet.is_zero()));
         if (must_leave || (is_idle && quiet >= KEEP_ALIVE)) && !std::mem::replace(&mut is_closing, true) {
             close(connection.as_mut());
         }

@@ -9,9 +9,9 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use proto_route::Cors;
 
-use crate::body::Content;
-use crate::error_page;
-use crate::request::header_value;
+use crate::content::Content;
+use crate::headers::header_value;
+use crate::own_response;
 
 /// `None` if the request is no preflight.
 pub fn preflight(cors: &Cors, head: &Parts) -> Option<Response<Content>> {
@@ -19,7 +19,7 @@ pub fn preflight(cors: &Cors, head: &Parts) -> Option<Response<Content>> {
     if head.method != Method::OPTIONS || !has(ORIGIN) || !has(ACCESS_CONTROL_REQUEST_METHOD) {
         return None;
     }
-    let mut response = error_page::text(StatusCode::OK, String::new());
+    let mut response = own_response::text(StatusCode::OK, String::new());
     let headers = response.headers_mut();
     set_list(headers, ACCESS_CONTROL_ALLOW_METHODS, &cors.methods);
     set_list(headers, ACCESS_CONTROL_ALLOW_HEADERS, &cors.headers);

@@ -1,10 +1,6 @@
-//! The answers that the gateway gives itself. They name nothing of the cluster, since anybody can read them.
+//! Why the gateway answers a request itself. The texts name nothing of the cluster, since anybody can read them.
 
-use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Response, StatusCode, header};
-
-use crate::body::Content;
-use crate::request::header_value;
+use http::StatusCode;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ErrorPage(pub StatusCode, pub &'static str);
@@ -21,29 +17,4 @@ impl ErrorPage {
     pub const LARGE_BODY: Self = Self(StatusCode::PAYLOAD_TOO_LARGE, "The request's body is too large.");
     pub const BAD_BODY: Self = Self(StatusCode::BAD_REQUEST, "The request's body is malformed.");
     pub const BAD_PATH: Self = Self(StatusCode::BAD_REQUEST, "The path is malformed or ambiguous.");
-
-    pub fn with(self, (name, value): (HeaderName, HeaderValue)) -> Response<Content> {
-        let mut response = Response::from(self);
-        response.headers_mut().insert(name, value);
-        response
-    }
-}
-
-impl From<ErrorPage> for Response<Content> {
-    fn from(ErrorPage(status, why): ErrorPage) -> Self {
-        text(status, format!("{status}\n{why}\n"))
-    }
-}
-
-pub fn text(status: StatusCode, text: String) -> Response<Content> {
-    let mut response = Response::new(Content::Own(Bytes::from(text)));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response
-}
-
-/// The client repeats its method and body there.
-pub fn redirect(location: String, permanent: bool) -> Response<Content> {
-    let status = if permanent { StatusCode::PERMANENT_REDIRECT } else { StatusCode::TEMPORARY_REDIRECT };
-    ErrorPage(status, "This page is elsewhere.").with((header::LOCATION, header_value(location)))
 }

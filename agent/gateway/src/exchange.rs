@@ -1,8 +1,7 @@
-//! One request from its head to its response, and its record in the metrics and the access log.
+//! One request from its head to its response.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
@@ -14,68 +13,25 @@ use hyper_util::rt::TokioIo;
 use proto_route::RouteScheme;
 use proto_route::rule::RuleInput;
 
-use crate::access_log::AccessEntry;
-use crate::body::{Content, RequestBody, ResponseBody, Upload};
+use crate::clients::ClientConnection;
 use crate::config::Entrypoint;
-use crate::connection::ClientConnection;
-use crate::error_page::{self, ErrorPage};
+use crate::content::Content;
+use crate::error_page::ErrorPage;
 use crate::forward::{self, Forwarding};
-use crate::metrics::{self, Sample};
 use crate::middleware::RoutedRequest;
+use crate::own_response;
+use crate::record::Record;
 use crate::request::{self, Origin};
+use crate::request_body::RequestBody;
+use crate::response_body::ResponseBody;
 use crate::table::{RouteTable, ServedRoute};
 
-/// What nginx and Traefik record for a client that left before the response.
-const CLIENT_CLOSED: u16 = 499;
-
-/// Is counted and logged when it is dropped, however the request ends.
-#[derive(Debug)]
-pub struct Record {
-    pub client: Arc<ClientConnection>,
-    pub route: Option<Arc<ServedRoute>>,
-    pub upload: Option<Arc<Upload>>,
-    pub sample: Sample,
-    started: Instant,
-    entry: Option<Box<AccessEntry>>,
-}
-
-impl Record {
-    fn begin(client: Arc<ClientConnection>, head: &Parts, table: &RouteTable) -> Record {
-        client.in_flight.fetch_add(1, Relaxed);
-        client.progress.fetch_add(1, Relaxed);
-        let sample = Sample {
-            code: CLIENT_CLOSED,
-            method: metrics::method(&head.method),
-            protocol: "http",
-            ..Sample::default()
-        };
-        let entry =
-            table.config.settings.access_log.map(|format| Box::new(AccessEntry::new(format, head, client.peer.ip())));
-        Record { client, route: None, upload: None, sample, started: Instant::now(), entry }
-    }
-
-    pub fn received(&self) -> u64 {
-        self.upload.as_ref().map_or(0, |upload| upload.bytes.load(Relaxed))
-    }
-}
-
-impl Drop for Record {
-    fn drop(&mut self) {
-        (self.sample.received, self.sample.duration) = (self.received(), self.started.elapsed());
-        self.client.in_flight.fetch_sub(1, Relaxed);
-        self.client.progress.fetch_add(1, Relaxed);
-        self.client.shared.requests[self.client.entrypoint as usize].record(&self.sample);
-        if let Some(route) = &self.route {
-            route.upstream.requests.record(&self.sample);
-        }
-        if let Some(entry) = &self.entry {
-            self.client.shared.access_log.write(&entry.line(&self.sample, self.route.as_ref().map(|r| &r.config)));
-        }
-    }
-}
-
-pub async fn answer(client: Arc<ClientConnection>, request: Request<Incoming>) -> Response<ResponseBody> {
-    let ((mut head, body), table) = (request.into_parts(), client.shared.table.get());
+pub async fn answer(
+    client: Arc<ClientConnection>,
+    table: Arc<RouteTable>,
+    request: Request<Incoming>,
+) -> Response<ResponseBody> {
+    let (mut head, body) = request.into_parts();
     let mut record = Record::begin(client, &head, &table);
     let (is_http1, is_head) = (head.version < Version::HTTP_2, head.method == Method::HEAD);
     let mut response = respond(&table, &mut head, body, &mut record).await.unwrap_or_else(Response::from);
@@ -84,7 +40,7 @@ pub async fn answer(client: Arc<ClientConnection>, request: Request<Incoming>) -
     // What follows a malformed request cannot be trusted to be a request.
     let is_malformed =
         matches!(record.sample.code, 400 | 408 | 413 | 431 | 501) && matches!(response.body(), Content::Own(_));
-    if is_http1 && !status.is_informational() && (is_malformed || record.client.shared.draining.load(Relaxed)) {
+    if is_http1 && !status.is_informational() && (is_malformed || record.client.traffic.draining.load(Relaxed)) {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     *response.version_mut() = Version::HTTP_11;
@@ -106,7 +62,7 @@ async fn respond(
     if let Some(token) = head.uri.path().strip_prefix("/.well-known/acme-challenge/")
         && let Some(challenge) = table.config.challenges.iter().find(|c| c.token == token && c.host == *host)
     {
-        return Ok(error_page::text(StatusCode::OK, challenge.key_authorization.clone()));
+        return Ok(own_response::text(StatusCode::OK, challenge.key_authorization.clone()));
     }
     let route = choose_route(table, head, host, origin)?;
     let settings = &table.config.settings;

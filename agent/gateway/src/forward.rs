@@ -12,9 +12,12 @@ use hyper::body::{Body, Incoming};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::body::{Content, RequestBody, Stall, Upload};
+use crate::content::Content;
 use crate::error_page::ErrorPage;
-use crate::request::{has_unknown_coding, header_value, remove_hop_by_hop, target};
+use crate::headers::{has_unknown_coding, header_value, remove_hop_by_hop};
+use crate::request::target;
+use crate::request_body::{RequestBody, Upload};
+use crate::stall::Stall;
 use crate::upstream::{Backend, Lease, Sender, Upstream};
 
 /// A request that crashes its task must not be given to all of them.

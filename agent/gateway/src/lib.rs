@@ -5,38 +5,54 @@
 //! `server` accepts, `connection` finds out what is spoken, `exchange` takes one request through `request` (checks),
 //! `table` (which route), `middleware` and `forward` (which task, retries).
 //!
+//! # Layers
+//! From the top down. A module imports only those that are named after it.
+//! 1. Serving: `server`, `exposition`, `connection`, `client_stream`, `tls`, `exchange`, `response_body`, `record`.
+//! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `own_response`.
+//! 3. Tasks: `forward`, `content`, `upstream`, `request_body`.
+//! 4. Counting: `clients`, `access_log`, `metrics`.
+//! 5. Protocols: `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
+//! 6. Basics: `limits`, `stall`, `workers`, `config`, `lock`.
+//!
 //! # Guarantees
 //! A change of routes closes no client's connection. Once [`Gateway::update`] returns, no request begins at an endpoint
 //! that was taken out. A request that may have reached a task is sent again only if it is idempotent and has no body.
 
 mod access_log;
 mod basic_auth;
-mod body;
+mod certificate;
 mod client_stream;
+mod clients;
 mod compress;
 mod config;
 mod connection;
+mod content;
 mod cors;
 mod error_page;
 mod exchange;
+mod exposition;
 mod forward;
 #[cfg(test)]
 mod fuzz;
+mod headers;
 mod limits;
+mod lock;
 mod metrics;
 mod middleware;
+mod own_response;
 mod proxy_protocol;
 mod rate_limit;
+mod record;
 mod request;
+mod request_body;
+mod response_body;
 mod server;
+mod stall;
 mod table;
+mod tcp;
 mod tls;
 mod upstream;
 mod workers;
 
 pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig};
 pub use server::{Gateway, Listening};
-
-fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

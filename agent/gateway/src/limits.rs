@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::config::Entrypoint;
-use crate::locked;
+use crate::lock::locked;
 use crate::workers::{WORKERS_MAX, current};
 
 const CONNECTIONS_MAX: usize = 16_384;
@@ -16,6 +16,8 @@ const CONNECTIONS_PER_CLIENT_MAX: usize = 1_024;
 const MOVE_COST: usize = 8;
 /// Request line and headers together.
 pub const HEAD_MAX_BYTES: usize = 64 << 10;
+/// How much of a request or response may wait in memory for a slow reader.
+pub const BUFFER_BYTES: usize = 128 << 10;
 /// Concurrent requests on one HTTP/2 connection.
 pub const STREAMS_MAX: u32 = 128;
 /// For the TLS handshake, and again for the first request's headers.

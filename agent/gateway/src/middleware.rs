@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::{CONNECTION, CONTENT_LENGTH, HOST, RETRY_AFTER, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, HOST, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
 use ipnet::IpNet;
@@ -13,21 +13,22 @@ use proto_route::{Cors, GatewaySettings, Middleware, address_ranges, header, reg
 use regex_lite::Regex;
 
 use crate::basic_auth::PasswordCheck;
-use crate::body::{Content, RequestBody};
 use crate::compress;
 use crate::config::RouteConfig;
+use crate::content::Content;
 use crate::cors;
-use crate::error_page::{ErrorPage, redirect};
+use crate::error_page::ErrorPage;
 use crate::forward::{self, Forwarding};
+use crate::headers::{header_value, is_alias, remove_where};
+use crate::own_response::{EarlyResponse, redirect, too_many_requests};
 use crate::rate_limit::RateLimiter;
-use crate::request::{Origin, header_value, is_alias, lenient_path, remove_where, target};
+use crate::request::{Origin, lenient_path, target};
+use crate::request_body::RequestBody;
 use crate::upstream::Upstream;
 
 const AUTH_WITHIN: Duration = Duration::from_secs(30);
 
 type Headers = Vec<(HeaderName, HeaderValue)>;
-/// `None` lets the request go on.
-pub type EarlyResponse = Option<Response<Content>>;
 
 /// A [`Middleware`], parsed and with its state.
 #[derive(Debug)]
@@ -144,10 +145,6 @@ impl Step {
             _ => {}
         }
     }
-}
-
-pub fn too_many_requests(wait: Duration) -> Response<Content> {
-    ErrorPage(StatusCode::TOO_MANY_REQUESTS, "Try again later.").with((RETRY_AFTER, (wait.as_secs() + 1).into()))
 }
 
 fn change(headers: &mut HeaderMap, changes: &Headers) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use proto_route::RateLimit;
 
 use crate::limits::client_key;
-use crate::locked;
+use crate::lock::locked;
 
 /// Further clients share one limit until there is room.
 const CLIENTS_MAX: usize = 65_536;

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -13,11 +13,25 @@ use proto_route::rule::{Rule, RuleInput, host_name};
 use proto_route::{FALLBACK_CERTIFICATE, RouteScheme, address_ranges, wildcard_of};
 use rustls::sign::CertifiedKey;
 
+use crate::certificate::certified_key;
 use crate::config::{GatewayConfig, RouteConfig};
 use crate::limits::IDLE_TIMEOUT;
 use crate::middleware::Step;
-use crate::tls;
 use crate::upstream::Upstream;
+
+/// The table that is in effect.
+#[derive(Debug, Default)]
+pub struct CurrentTable(RwLock<Arc<RouteTable>>);
+
+impl CurrentTable {
+    pub fn get(&self) -> Arc<RouteTable> {
+        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn set(&self, table: Arc<RouteTable>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = table;
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct RouteTable {
@@ -114,7 +128,7 @@ impl RouteTable {
         for (name, pem) in &self.config.certificates {
             let mut loaded = before.certificates.get(name).cloned();
             if !before.problems.is_empty() || before.config.certificates.get(name) != Some(pem) {
-                match tls::certified_key(pem) {
+                match certified_key(pem) {
                     Ok(key) => loaded = Some(Arc::new(key)),
                     Err(why) => self.problems.push(format!("certificate `{name}` cannot be used: {why}")),
                 }

@@ -12,11 +12,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use ring::digest::{SHA256, digest};
 use tokio::net::TcpStream;
 
-use crate::body::RequestBody;
 use crate::config::Endpoints;
-use crate::connection::BUFFER_BYTES;
-use crate::locked;
+use crate::limits::BUFFER_BYTES;
+use crate::lock::locked;
 use crate::metrics::RequestMetrics;
+use crate::request_body::RequestBody;
+use crate::tcp;
 use crate::workers::PerWorker;
 
 /// Long enough for one lost SYN.
@@ -147,7 +148,7 @@ impl Backend {
     pub async fn connect(&self) -> io::Result<TcpStream> {
         let connected = tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(self.address)).await;
         let stream = connected.unwrap_or_else(|late| Err(late.into())).inspect_err(|_| self.eject())?;
-        crate::server::tune(&(&stream).into())?;
+        tcp::tune(&(&stream).into())?;
         Ok(stream)
     }
 

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard};
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
-use crate::locked;
+use crate::lock::locked;
 
 pub const WORKERS_MAX: usize = 8;
 

@@ -1,0 +1,62 @@
+//! The record of one request in the metrics and the access log.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use http::request::Parts;
+
+use crate::access_log::AccessEntry;
+use crate::clients::ClientConnection;
+use crate::metrics::{self, Sample};
+use crate::request_body::Upload;
+use crate::table::{RouteTable, ServedRoute};
+
+/// What nginx and Traefik record for a client that left before the response.
+const CLIENT_CLOSED: u16 = 499;
+
+/// Is counted and logged when it is dropped, however the request ends.
+#[derive(Debug)]
+pub struct Record {
+    pub client: Arc<ClientConnection>,
+    pub route: Option<Arc<ServedRoute>>,
+    pub upload: Option<Arc<Upload>>,
+    pub sample: Sample,
+    pub entry: Option<Box<AccessEntry>>,
+    started: Instant,
+}
+
+impl Record {
+    pub fn begin(client: Arc<ClientConnection>, head: &Parts, table: &RouteTable) -> Record {
+        client.in_flight.fetch_add(1, Relaxed);
+        client.progress.fetch_add(1, Relaxed);
+        let sample = Sample {
+            code: CLIENT_CLOSED,
+            method: metrics::method(&head.method),
+            protocol: "http",
+            ..Sample::default()
+        };
+        let entry =
+            table.config.settings.access_log.map(|format| Box::new(AccessEntry::new(format, head, client.peer.ip())));
+        Record { client, route: None, upload: None, sample, started: Instant::now(), entry }
+    }
+
+    pub fn received(&self) -> u64 {
+        self.upload.as_ref().map_or(0, |upload| upload.bytes.load(Relaxed))
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        (self.sample.received, self.sample.duration) = (self.received(), self.started.elapsed());
+        self.client.in_flight.fetch_sub(1, Relaxed);
+        self.client.progress.fetch_add(1, Relaxed);
+        self.client.traffic.requests[self.client.entrypoint as usize].record(&self.sample);
+        if let Some(route) = &self.route {
+            route.upstream.requests.record(&self.sample);
+        }
+        if let Some(entry) = &self.entry {
+            self.client.traffic.access_log.write(&entry.line(&self.sample, self.route.as_ref().map(|r| &r.config)));
+        }
+    }
+}
