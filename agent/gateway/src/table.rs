@@ -48,6 +48,7 @@ pub struct RouteTable {
     by_host: HashMap<String, Vec<Arc<ServedRoute>>>,
     other_hosts: Vec<Arc<ServedRoute>>,
     certificates: HashMap<String, Arc<CertifiedKey>>,
+    certificate_without_name: Option<Arc<CertifiedKey>>,
     trusted: Vec<IpNet>,
 }
 
@@ -81,6 +82,7 @@ impl RouteTable {
         table.routes.retain(|(service, _), _| !unreadable.contains(&service));
         table.index();
         table.load_certificates(before);
+        table.certificate_without_name = table.certificate(table.first_address().unwrap_or_default());
         table
     }
 
@@ -162,13 +164,53 @@ impl RouteTable {
 
     /// Clients send no server name for an address. Of several, the first by its text is taken to be meant.
     pub fn certificate_without_name(&self) -> Option<Arc<CertifiedKey>> {
+        self.certificate_without_name.clone()
+    }
+
+    /// Among the hosts that are addresses and need a certificate.
+    fn first_address(&self) -> Option<&str> {
         let addresses = self.by_host.iter().filter(|(host, routes)| {
             host.parse::<IpAddr>().is_ok() && routes.iter().any(|r| r.config.route.scheme.needs_certificate())
         });
-        self.certificate(addresses.map(|(host, _)| host.as_str()).min().unwrap_or_default())
+        addresses.map(|(host, _)| host.as_str()).min()
     }
 
     pub fn trusts(&self, address: IpAddr) -> bool {
         self.trusted.iter().any(|range| range.contains(&address))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto_route::Route;
+
+    use super::*;
+    use crate::certificate::challenge_certificate;
+
+    #[test]
+    fn a_client_without_a_server_name_gets_the_certificate_of_the_first_address() {
+        // A PEM that cannot be used leaves these certificates in place.
+        let names = [FALLBACK_CERTIFICATE, "10.0.0.1", "10.0.0.2", "10.0.0.3"];
+        let key = || Arc::new(challenge_certificate("a.test", "").unwrap());
+        let before = RouteTable { certificates: names.map(|name| (name.into(), key())).into(), ..Default::default() };
+        let chosen = |hosts: &[(&str, RouteScheme)]| {
+            let routes = hosts.iter().map(|&(host, scheme)| RouteConfig {
+                route: Route {
+                    name: host.into(),
+                    rule: format!("Host(`{host}`)"),
+                    scheme,
+                    port: 1,
+                    ..Route::default()
+                },
+                ..RouteConfig::default()
+            });
+            let certificates = names.map(|name| (name.into(), crate::config::CertificatePem("".into()))).into();
+            let config = GatewayConfig { routes: routes.collect(), certificates, ..Default::default() };
+            let found = RouteTable::new(&config, &before).certificate_without_name()?;
+            names.into_iter().find(|name| Arc::ptr_eq(&before.certificates[*name], &found))
+        };
+        let (http, https) = (RouteScheme::Http, RouteScheme::Https);
+        assert_eq!(chosen(&[("10.0.0.3", https), ("10.0.0.1", http), ("10.0.0.2", https)]), Some("10.0.0.2"));
+        assert_eq!(chosen(&[("a.test", https), ("10.0.0.1", http)]), Some(FALLBACK_CERTIFICATE));
     }
 }
