@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::config::Config;
 use crate::fingerprint::Advertised;
 use crate::identity::Join;
-use crate::session::Door;
+use crate::link::ServerAddress;
 use crate::watchdog::Watchdog;
 
 /// Runs containers on this host as a Wherry cluster assigns them.
@@ -68,13 +68,13 @@ pub struct Args {
 
 impl From<Args> for Config {
     fn from(args: Args) -> Config {
-        let door = match args.server_socket {
-            Some(path) => Door::Unix(path),
-            None => Door::Join(Join { servers: args.join, token_file: args.token_file }),
+        let server = match args.server_socket {
+            Some(path) => ServerAddress::Unix(path),
+            None => ServerAddress::Join(Join { servers: args.join, token_file: args.token_file }),
         };
         Config {
             data_dir: args.data_dir,
-            door,
+            server,
             docker: args.docker,
             advertised: Advertised {
                 name: args.name,
@@ -85,7 +85,7 @@ impl From<Args> for Config {
             },
             labels: args.labels.into_iter().collect(),
             allow: args.allow.into_iter().collect(),
-            pulse: Watchdog::default(),
+            watchdog: Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
         }
     }
@@ -106,13 +106,13 @@ mod tests {
     fn the_command_line_becomes_a_config() {
         let args = Args::parse_from(["agent", "--server-socket", "/s", "--data-dir", "/d", "--label", "disk=ssd"]);
         let config = Config::from(args);
-        assert_eq!(config.door, Door::Unix("/s".into()));
+        assert_eq!(config.server, ServerAddress::Unix("/s".into()));
         assert_eq!(config.labels["disk"], "ssd");
         assert!(config.allow.is_empty(), "nothing is allowed unless it is said");
         assert!(Args::try_parse_from(["agent", "--server-socket", "/s", "--label", "disk"]).is_err());
         let args = Args::parse_from(["agent", "--join", "a:1,b:2", "--token-file", "/t"]);
         let join = Join { servers: vec!["a:1".into(), "b:2".into()], token_file: Some("/t".into()) };
-        assert_eq!(Config::from(args).door, Door::Join(join));
+        assert_eq!(Config::from(args).server, ServerAddress::Join(join));
         assert!(Args::try_parse_from(["agent"]).is_err(), "no server is named");
         assert!(Args::try_parse_from(["agent", "--server-socket", "/s", "--join", "a:1"]).is_err());
         let args = Args::parse_from(["agent", "--server-socket", "/s", "--allow", "privileged,host-pid"]);

@@ -9,15 +9,15 @@ use crate::files::FilesError;
 use crate::fingerprint::Advertised;
 use crate::identity::IdentityError;
 use crate::ledger::LedgerError;
+use crate::link::ServerAddress;
 use crate::runtime::RuntimeError;
-use crate::session::Door;
 use crate::watchdog::Watchdog;
 
 #[derive(Debug, Clone)]
 pub struct Config {
     /// Directory for persistent state, locked by one agent at a time.
     pub data_dir: PathBuf,
-    pub door: Door,
+    pub server: ServerAddress,
     /// The Docker Engine, such as `unix:///var/run/docker.sock`.
     pub docker: String,
     /// The operator's labels of this node.
@@ -26,7 +26,7 @@ pub struct Config {
     /// Privileges that containers on this node may request (`--allow`); none by default.
     pub allow: BTreeSet<Permission>,
     /// Ticked by each iteration of the worker loop.
-    pub pulse: Watchdog,
+    pub watchdog: Watchdog,
     /// Shuts the agent down and stops its containers in dependency order, with DNS still up. The containers are not
     /// removed; the next run restarts them.
     pub halt: CancellationToken,
@@ -47,4 +47,6 @@ pub enum AgentError {
     UnsupportedHost(String),
     #[error("cannot control the node's data plane")]
     Dataplane(#[source] std::io::Error),
+    #[error("the agent's task `{0}` ended unexpectedly; this is a bug. Containers keep running; start the agent again")]
+    TaskEnded(&'static str),
 }

@@ -2,6 +2,7 @@
 //!
 //! Uses the same order as deleting a project: dependents before their dependencies, everything else in parallel.
 
+use agent_dataplane::protocol::DataplaneDir;
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::limits::STOP_GRACE_DEFAULT_MS;
 use proto::spec::ContainerSpec;
@@ -9,7 +10,6 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use crate::config::{AgentError, Config};
-use crate::dataplane::{self, protocol::DataplaneDir};
 use crate::files;
 use crate::hooks;
 use crate::images::garbage_collection::{self, OwnImages};
@@ -34,7 +34,7 @@ pub async fn teardown_at(data_dir: &std::path::Path, docker: &str) -> Result<(),
         stop_all(Arc::clone(&runtime), &set, true).await?;
         // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.
         let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
-        dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
+        agent_dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
         runtime.remove_network(&marks(&set)).await?;
         garbage_collection::clear_nameless(&OwnImages::of(data_dir), &*runtime).await;
     }

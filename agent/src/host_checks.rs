@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_dataplane::publish::publish;
 use proto::peer::{StoredIdentity, now_ms};
 use tokio::sync::watch;
 
 use crate::ledger::Ledger;
-use crate::publish::publish;
 use crate::runtime::{ContainerRuntime, RuntimeError};
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);

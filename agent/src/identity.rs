@@ -19,9 +19,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::ledger::{Ledger, LedgerError};
-use crate::session::link::{Host, Link};
+use crate::link::{Host, Link};
 
-pub use crate::session::link::Join;
+pub use crate::link::Join;
 
 /// Environment variable with the join token, used if there is no `--token-file`.
 const TOKEN_VARIABLE: &str = "WHERRY_TOKEN";

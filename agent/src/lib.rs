@@ -4,10 +4,9 @@
 
 pub mod args;
 pub mod clock;
+mod conditions;
 mod config;
 pub mod dataplane;
-pub mod dns;
-pub mod fence;
 pub mod files;
 pub mod fingerprint;
 mod halt;
@@ -17,18 +16,17 @@ mod host_checks;
 pub mod identity;
 pub mod images;
 pub mod ledger;
+pub mod link;
 pub mod log_streams;
-pub mod network;
 pub mod node;
 pub mod prober;
-mod process;
 pub mod program;
-mod publish;
 pub mod reporter;
 pub mod runtime;
 pub mod self_test;
 pub mod session;
 pub mod streams;
+pub mod view;
 pub mod watchdog;
 pub mod worker;
 

@@ -17,8 +17,8 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
+use crate::link::Link;
 use crate::runtime::{ContainerRuntime, LogChunk, LogQuery, RuntimeError};
-use crate::session::link::Link;
 
 /// A batch of log lines is sent once it reaches this size.
 const MESSAGE_BYTES: usize = 64 * 1024;

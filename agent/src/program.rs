@@ -9,14 +9,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::args::Args;
 use crate::config::Config;
-use crate::dataplane;
 use crate::node;
 use crate::watchdog::Watchdog;
 
 /// Runs the agent until a signal arrives, then exits with 0. `words` is argv, including the program name.
-pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
-    if dataplane::program::is_called() {
-        return dataplane::program::main(words);
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    if agent_dataplane::program::is_called() {
+        return agent_dataplane::program::main(words);
     }
     let config = Config::from(Args::parse_from(words));
     proto::journal::open("info");
@@ -24,20 +23,20 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     if let Err(error) = proto::peer::keep_memory_to_itself() {
         tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");
     }
-    crate::process::exit_code_of(run(config))
+    agent_dataplane::process::exit_code_of(run(config))
 }
 
 async fn run(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let stop = CancellationToken::new();
-    let pulse = config.pulse.clone();
+    let watchdog = config.watchdog.clone();
     let on_signal = stop.clone();
     tokio::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
-            () = tell_service_manager(&pulse) => {}
+            () = tell_service_manager(&watchdog) => {}
         }
         // A failure is harmless: systemd notices the exit anyway.
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
@@ -47,18 +46,18 @@ async fn run(config: Config) -> anyhow::Result<()> {
 }
 
 /// Notifies systemd of readiness, then pings its watchdog as long as the worker loop makes progress. Never returns.
-async fn tell_service_manager(pulse: &Watchdog) {
-    pulse.beyond(0).await;
+async fn tell_service_manager(watchdog: &Watchdog) {
+    watchdog.beyond(0).await;
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         tracing::warn!(%error, "cannot notify the service manager that the agent is ready");
     }
     let Some(limit) = sd_notify::watchdog_enabled() else { return std::future::pending().await };
     loop {
-        let seen = pulse.count();
+        let seen = watchdog.count();
         if let Err(error) = sd_notify::notify(&[NotifyState::Watchdog]) {
             tracing::warn!(%error, "cannot notify the service manager");
         }
         tokio::time::sleep(limit / 3).await;
-        pulse.beyond(seen).await;
+        watchdog.beyond(seen).await;
     }
 }

@@ -7,14 +7,13 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_dataplane::dns::PORT;
+use agent_dataplane::network::namespace;
+use agent_dataplane::network::plan::NetworkPlan;
+use agent_dataplane::network::ruleset::echo_address;
+use agent_dataplane::publish::publish;
 use proto::assignment::NodeNetwork;
 use tokio::sync::watch;
-
-use crate::dns::PORT;
-use crate::network::namespace;
-use crate::network::plan::NetworkPlan;
-use crate::network::ruleset::echo_address;
-use crate::publish::publish;
 
 /// Probe interval while DNS works: a firewall may be enabled at any time.
 const EVERY: Duration = Duration::from_secs(60);
@@ -139,10 +138,16 @@ mod tests {
     #[test]
     fn the_question_is_one_that_the_resolver_answers() {
         let mut reply = Vec::new();
-        let zone = crate::dns::zone::Zone::default();
-        let step =
-            crate::dns::packet::respond(&zone, None, &QUESTION, crate::dns::packet::Transport::Udp, 0, &mut reply);
-        assert_eq!(step, crate::dns::packet::Step::Reply);
+        let zone = agent_dataplane::dns::zone::Zone::default();
+        let step = agent_dataplane::dns::packet::respond(
+            &zone,
+            None,
+            &QUESTION,
+            agent_dataplane::dns::packet::Transport::Udp,
+            0,
+            &mut reply,
+        );
+        assert_eq!(step, agent_dataplane::dns::packet::Step::Reply);
         assert_eq!(reply.get(6..8), Some(&[0, 1][..]), "with one address");
     }
 }

@@ -38,13 +38,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_loop_that_stands_still_is_noticed() {
-        let pulse = Watchdog::default();
-        pulse.beat();
-        pulse.beyond(0).await;
-        let seen = pulse.count();
-        let waits = tokio::time::timeout(Duration::from_secs(3_600), pulse.beyond(seen));
+        let watchdog = Watchdog::default();
+        watchdog.beat();
+        watchdog.beyond(0).await;
+        let seen = watchdog.count();
+        let waits = tokio::time::timeout(Duration::from_secs(3_600), watchdog.beyond(seen));
         assert!(waits.await.is_err(), "nothing turned");
-        pulse.beat();
-        pulse.beyond(seen).await;
+        watchdog.beat();
+        watchdog.beyond(seen).await;
     }
 }

@@ -4,9 +4,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+use agent::link::ServerAddress;
 use agent::runtime::build::build_image;
 use agent::runtime::docker::{DEFAULT_ENDPOINT, DockerRuntime};
-use agent::session::Door;
 use agent::{Config, run_on, teardown};
 use proto::assignment::{Assignment, AssignmentSet, Desired, NodeNetwork};
 use proto::build::{BuildContext, BuildSpec};
@@ -198,12 +198,12 @@ async fn a_node_runs_restarts_adopts_and_leaves_nothing_behind() {
     tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
     let config = Config {
         data_dir: dir.path().join("node"),
-        door: Door::Unix(socket),
+        server: ServerAddress::Unix(socket),
         docker: endpoint(),
         labels: BTreeMap::new(),
         allow: Default::default(),
         advertised: Default::default(),
-        pulse: agent::watchdog::Watchdog::default(),
+        watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
     };
 

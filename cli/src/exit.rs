@@ -5,7 +5,7 @@
 use std::fmt;
 use std::io;
 
-use crate::manifest::Problem;
+use compose::Problem;
 
 /// ctl's exit codes. They are part of the interface: scripts rely on them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +93,13 @@ impl Failure {
 
     pub fn usage(message: impl Into<String>) -> Failure {
         Failure::new(Exit::Usage, message)
+    }
+
+    /// For what runs a server or an agent, on a system that has only the client.
+    #[cfg(not(target_os = "linux"))]
+    pub fn needs_linux() -> Failure {
+        Failure::refused("this command runs a server or an agent, and those run on Linux only")
+            .hint("run it on a Linux host, or in a Linux virtual machine")
     }
 
     /// Adds a hint on what to do.

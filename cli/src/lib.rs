@@ -1,8 +1,8 @@
 //! ctl, the command line client that runs Compose files on a cluster.
 //!
-//! `args` defines the command line, `command/` has one file per command, `manifest/` turns Compose into a spec,
-//! `client` calls the API, `output/` formats, and `complete/` does tab completion. Only `dev/`, the one-node cluster,
-//! imports the server and the agent.
+//! `args` defines the command line, `command/` has one file per command, `client` calls the API, `output/` formats, and
+//! `complete/` does tab completion. The crate `compose` turns Compose files into a spec. Only `dev/`, the one-node
+//! cluster, imports the server and the agent, and it exists on Linux only.
 
 mod archive;
 pub mod args;
@@ -13,11 +13,12 @@ pub mod command;
 pub mod complete;
 mod console;
 pub mod context;
+#[cfg(target_os = "linux")]
 pub mod dev;
 pub mod exit;
+#[cfg(target_os = "linux")]
 pub mod host;
 mod leading_options;
-pub mod manifest;
 pub mod manifest_loader;
 pub mod name;
 pub mod output;
@@ -45,11 +46,11 @@ use output::style::{BAD, BOLD, paint};
 use session::Session;
 
 /// Runs ctl with the given argv and returns its exit code.
-pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
+pub fn main(words: Vec<OsString>) -> ExitCode {
+    #[cfg(target_os = "linux")]
     if dev::dataplane::is_called() {
         return dev::dataplane::main(words);
     }
-    let words: Vec<OsString> = words.collect();
     if let Some(shell) = std::env::var_os(complete::SHELL_VARIABLE).filter(|shell| !shell.is_empty()) {
         return complete(&shell.to_string_lossy(), &words);
     }
@@ -66,7 +67,7 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     };
     let args = match Args::try_parse_from(&words) {
         Ok(args) => args,
-        Err(error) => match unknown::judge(&words, error) {
+        Err(error) => match unknown::explain(&words, error) {
             Ok(failure) => return refuse(failure),
             Err(error) => return usage(&error),
         },
@@ -99,7 +100,10 @@ pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
 
 pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failure> {
     match command {
+        #[cfg(target_os = "linux")]
         Command::Dev(args) => Box::pin(command::dev::run(session, args)).await,
+        #[cfg(not(target_os = "linux"))]
+        Command::Dev(_) => Err(Failure::needs_linux()),
         Command::Apply(args) => Box::pin(command::apply::run(session, args)).await,
         Command::Check(args) => command::check::run(session, args),
         Command::Config(args) => command::config::run(session, args),
@@ -133,10 +137,14 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         },
         Command::Server(args) => match &args.command {
             ServerCommand::Backup(backup) => Box::pin(command::backup::run(session, backup)).await,
+            #[cfg(target_os = "linux")]
             ServerCommand::Restore(args) => {
                 Box::pin(command::restore::run(session, Some(&args.file), &args.recovery)).await
             }
+            #[cfg(target_os = "linux")]
             ServerCommand::Recover(args) => Box::pin(command::restore::run(session, None, &args.recovery)).await,
+            #[cfg(not(target_os = "linux"))]
+            ServerCommand::Restore(_) | ServerCommand::Recover(_) => Err(Failure::needs_linux()),
             ServerCommand::Promote(one) => command::server::promote(session, &one.server).await,
             ServerCommand::Remove(one) => command::server::remove(session, &one.server).await,
         },
@@ -152,11 +160,16 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Rebalance(args) => command::drain::rebalance(session, args).await,
         Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
         Command::Hosts(args) => match &args.command {
+            #[cfg(target_os = "linux")]
             ClusterCommand::Init(init) => Box::pin(command::cluster::init(session, init)).await,
+            #[cfg(target_os = "linux")]
             ClusterCommand::Join(join) => Box::pin(command::cluster::join(session, join)).await,
+            #[cfg(target_os = "linux")]
             ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
+            #[cfg(not(target_os = "linux"))]
+            ClusterCommand::Init(_) | ClusterCommand::Join(_) | ClusterCommand::Leave(_) => Err(Failure::needs_linux()),
             ClusterCommand::Adopt(adopt) => Box::pin(command::adopt::run(session, adopt)).await,
-            ClusterCommand::Settings(settings) => command::cluster::settings(session, settings).await,
+            ClusterCommand::Settings(settings) => command::settings::run(session, settings).await,
             ClusterCommand::RotateKey(rotate) => command::rotate_key::run(session, rotate).await,
         },
         Command::Context(args) => match &args.command {

@@ -6,24 +6,24 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use compose::{Disk, Input, LoadOptions, Loaded};
 use proto::limits::MANIFEST_MAX_BYTES;
 
 use crate::args::{InProject, ManifestArgs};
 use crate::exit::Failure;
-use crate::manifest::{self, Disk, Input, LoadOptions, Loaded};
 use crate::name::{Scope, plural};
 use crate::session::Session;
 
 /// Loads the manifest from `-f` (`-` for stdin) or the working directory. The failure lists all errors.
 pub fn load(session: &Session, args: &ManifestArgs) -> Result<Loaded, Failure> {
     let options = options(session, args)?;
-    manifest::load(&options, &Disk).map_err(|problems| refuse(&problems))
+    compose::load(&options, &Disk).map_err(|problems| refuse(&problems))
 }
 
 /// Builds the `LoadOptions` from the command line, reading stdin for `-f -`.
 pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Failure> {
     let env = environment(session, args);
-    let files = if args.file.is_empty() { manifest::chosen(&session.dir, &env, &Disk) } else { args.file.clone() };
+    let files = if args.file.is_empty() { compose::chosen(&session.dir, &env, &Disk) } else { args.file.clone() };
     if files.is_empty() {
         return Err(Failure::usage("there is no Compose file in this directory nor above it")
             .hint("name one with `-f FILE`, or go where compose.yaml is"));
@@ -46,14 +46,14 @@ fn environment(session: &Session, args: &ManifestArgs) -> BTreeMap<String, Strin
     let mut env = session.env.clone();
     if !args.env_file.is_empty() {
         let files: Vec<_> = args.env_file.iter().map(|file| file.to_string_lossy()).collect();
-        env.insert(manifest::ENV_FILES_VARIABLE.to_owned(), files.join(","));
+        env.insert(compose::ENV_FILES_VARIABLE.to_owned(), files.join(","));
     }
     env
 }
 
 /// The default manifest files; empty if there are none.
 pub fn chosen(session: &Session) -> Vec<PathBuf> {
-    manifest::chosen(&session.dir, &session.env, &Disk)
+    compose::chosen(&session.dir, &session.env, &Disk)
 }
 
 fn stdin() -> Result<Vec<u8>, Failure> {
@@ -68,7 +68,7 @@ fn stdin() -> Result<Vec<u8>, Failure> {
 }
 
 /// A failure that lists all of a manifest's errors.
-pub fn refuse(problems: &[manifest::Problem]) -> Failure {
+pub fn refuse(problems: &[compose::Problem]) -> Failure {
     let count = problems.len();
     let message = format!("the manifest has {count} problem{}; nothing was sent", plural(count as u64));
     Failure::refused(message).with_problems(problems.to_vec())
@@ -77,16 +77,16 @@ pub fn refuse(problems: &[manifest::Problem]) -> Failure {
 /// The manifest's project name, even if the manifest is invalid.
 pub fn project_of(session: &Session, args: &ManifestArgs) -> Result<String, Failure> {
     let options = options(session, args)?;
-    match manifest::name(&options, &Disk) {
+    match compose::name(&options, &Disk) {
         Some(name) => Ok(name.to_string()),
-        None => manifest::load(&options, &Disk).map(|l| l.spec.name.to_string()).map_err(|problems| refuse(&problems)),
+        None => compose::load(&options, &Disk).map(|l| l.spec.name.to_string()).map_err(|problems| refuse(&problems)),
     }
 }
 
 /// The project of the Compose file in the working directory, if there is one and it can be read.
 fn project_here(session: &Session) -> Option<String> {
     let options = options(session, &ManifestArgs::default()).ok()?;
-    manifest::name(&options, &Disk).map(|name| name.to_string())
+    compose::name(&options, &Disk).map(|name| name.to_string())
 }
 
 /// The default project for name lookups: `-p`, or else the working directory's.

@@ -99,7 +99,7 @@ const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
 ];
 
 /// A hint if the words are another tool's; otherwise clap's error, without suggestions that mislead.
-pub fn judge(words: &[OsString], mut error: clap::Error) -> Result<Failure, clap::Error> {
+pub fn explain(words: &[OsString], mut error: clap::Error) -> Result<Failure, clap::Error> {
     if !matches!(
         error.kind(),
         ErrorKind::InvalidSubcommand
@@ -140,7 +140,7 @@ mod tests {
     fn said(line: &str) -> String {
         let error = Args::of_words(line.split(' ')).expect_err("is no command");
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        match judge(&words, error) {
+        match explain(&words, error) {
             Ok(failure) => failure.hints.join("; "),
             Err(error) => error.render().to_string(),
         }

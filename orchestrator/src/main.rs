@@ -4,5 +4,5 @@
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    orchestrator::program::main(std::env::args_os())
+    orchestrator::program::main(std::env::args_os().collect())
 }

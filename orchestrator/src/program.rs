@@ -105,7 +105,7 @@ fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>, tls_names: Vec<String>
 const POLL_SOCKETS_EVERY: u32 = 3;
 
 /// Runs the server with the given argv until a signal arrives. Exits with 0 after a requested shutdown.
-pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
+pub fn main(words: Vec<OsString>) -> ExitCode {
     let arguments = Arguments::parse_from(words);
     proto::journal::open("info,openraft=warn");
     if let Err(error) = proto::peer::keep_memory_to_itself() {

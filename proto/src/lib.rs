@@ -1,42 +1,18 @@
-//! Types shared by server, agent and ctl: plain domain types, and gRPC code generated from `wherry/v1/*.proto`.
+//! What server, agent and ctl share to talk to each other: the gRPC code generated from `wherry/v1/*.proto`, and TLS.
 //!
-//! The domain types do not depend on protobuf; `convert` translates between the two.
+//! The plain types come from `proto-model` and are re-exported; `convert` translates between them and the messages.
 
-pub mod assignment;
-pub mod build;
-pub mod cause;
-pub mod chain;
 pub mod convert;
-pub mod digest;
-pub mod duration;
-pub mod endpoint;
-pub mod gateway;
 pub mod hello;
-pub mod id;
-pub mod identity;
-pub mod image_name;
-pub mod join_token;
 pub mod journal;
-pub mod label;
-pub mod limits;
 pub mod log_lines;
-pub mod names;
-pub mod needs;
-pub mod node;
 pub mod open_files;
-pub mod overlay;
 pub mod peer;
 mod previous_logs;
-pub mod ranges;
 mod redacted;
-pub mod revision;
-pub mod spec;
-pub mod states;
 pub mod streams;
-pub mod syntax;
-pub mod task_state;
 
-pub use proto_route as route;
+pub use proto_model::*;
 
 /// Request metadata for `Control.GetSnapshot`: answer from the local State, even if stale, instead of the leader's.
 pub const STALE: &str = "wherry-stale";

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use agent::session::Link;
+use agent::link::Link;
 use orchestrator::raft::RaftMetrics;
 use orchestrator::server::{Join, RunningServer, ServerConfig, Tcp, start};
 use proto::join_token::{JoinToken, TokenKind};

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use agent::session::Link;
+use agent::link::Link;
 use anyhow::{bail, ensure};
 use proto::id::NodeId;
 use proto::v1;

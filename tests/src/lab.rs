@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use agent::session::Link;
+use agent::link::Link;
 use proto::v1;
 use proto::v1::control_client::ControlClient;
 use tonic::transport::Channel;

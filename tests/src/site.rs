@@ -11,9 +11,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent::clock::Clock;
 use agent::identity::Join;
+use agent::link::{Link, ServerAddress};
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
-use agent::session::{Door, Link};
 use orchestrator::server::{RunningServer, ServerConfig, Tcp, start};
 use proto::id::{NodeId, RequestId};
 use proto::join_token::{JoinToken, TokenKind};
@@ -193,18 +193,18 @@ impl Site {
     }
 
     /// Runs an agent whose data are in a directory of this name.
-    pub fn run_agent(&self, name: &str, door: Door) -> Guest {
+    pub fn run_agent(&self, name: &str, door: ServerAddress) -> Guest {
         self.run_agent_on(FakeRuntime::new(), name, door)
     }
 
     /// The same on an engine that was there before.
-    pub fn run_agent_on(&self, engine: FakeRuntime, name: &str, door: Door) -> Guest {
+    pub fn run_agent_on(&self, engine: FakeRuntime, name: &str, door: ServerAddress) -> Guest {
         Guest::start(engine, self.dir.path(), name, door)
     }
 
     /// How an agent joins with the token in a file.
-    pub fn door(&self, token_file: &Path) -> Door {
-        Door::Join(Join { servers: vec![self.agents()], token_file: Some(token_file.to_owned()) })
+    pub fn door(&self, token_file: &Path) -> ServerAddress {
+        ServerAddress::Join(Join { servers: vec![self.agents()], token_file: Some(token_file.to_owned()) })
     }
 
     /// Writes a token into a file.
@@ -230,15 +230,15 @@ impl Site {
 
 impl Guest {
     /// Its data are in `dir/name`.
-    pub fn start(engine: FakeRuntime, dir: &Path, name: &str, door: Door) -> Guest {
+    pub fn start(engine: FakeRuntime, dir: &Path, name: &str, door: ServerAddress) -> Guest {
         let config = agent::Config {
             data_dir: dir.join(name),
-            door,
+            server: door,
             docker: "unix:///nowhere.sock".into(),
             labels: [("name".to_owned(), name.to_owned())].into(),
             allow: Default::default(),
             advertised: Default::default(),
-            pulse: agent::watchdog::Watchdog::default(),
+            watchdog: agent::watchdog::Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
         };
         engine.add_to_registry("img:1", ImageInfo::default());

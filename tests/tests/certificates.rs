@@ -113,7 +113,7 @@ async fn a_node_comes_back_under_its_name_with_its_own_key_only() {
     let remote = first.remote().expect("an identity");
     says(&words(renew(&first, &remote).await), &["has a new key", "join again with a fresh token"]);
     // A node that joined on the server's host, without a key, is not taken over by a token either.
-    let local = site.run_agent("local", agent::session::Door::Unix(site.dir.path().join("agents.sock")));
+    let local = site.run_agent("local", agent::link::ServerAddress::Unix(site.dir.path().join("agents.sock")));
     let id = until("it is registered", async || {
         let snapshot = site.snapshot().await;
         snapshot.nodes.first().and_then(|n| n.info.as_ref()).map(|info| info.id.clone())

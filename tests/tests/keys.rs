@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use agent::runtime::translate::abilities::features;
 use agent::runtime::translate::{self, Facts, create_body, volume_body, wanted_volumes};
 use agent::runtime::{CreateRequest, Identity};
-use cli::manifest::{Input, LoadOptions, Loaded, ReadError, Sources, check, load};
+use compose::{Input, LoadOptions, Loaded, ReadError, Sources, check, load};
 use proto::assignment::{Assignment, Desired, NodeNetwork};
 use proto::id::{ClusterId, NodeId, ServiceKey, ServiceName, Slot, TaskId};
 use proto::needs::Permission;
@@ -23,7 +23,7 @@ use proto::revision::Epoch;
 use proto::spec::{PortMode, ServiceSpec};
 use serde_json::{Value, json};
 
-const SCHEMA: &str = include_str!("../../cli/schema/compose-spec.json");
+const SCHEMA: &str = include_str!("../../cli/compose/schema/compose-spec.json");
 const DIRECTORY: &str = "/home/me/shop";
 
 fn root() -> PathBuf {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use agent::clock::Clock;
 use agent::identity::Join;
+use agent::link::ServerAddress;
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
-use agent::session::Door;
 use clap::Parser;
 use cli::args::{Args, Target};
 use cli::client::Client;
@@ -68,7 +68,7 @@ async fn running(site: &Site, count: usize) -> Vec<v1::Task> {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_lines_of_several_services_come_by_time_and_a_missing_container_is_told() {
     let site = Site::new(LONG).await;
-    let guest = site.run_agent("first", Door::Unix(site.dir.path().join("agents.sock")));
+    let guest = site.run_agent("first", ServerAddress::Unix(site.dir.path().join("agents.sock")));
     apply(&site, &[("api", "img:1", 1), ("web", "img:1", 2)]).await;
     let tasks = running(&site, 3).await;
     let begun = now_ms();
@@ -120,7 +120,7 @@ async fn all_lines_of_several_services_come_by_time_and_a_missing_container_is_t
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_node_does_not_hide_the_others() {
     let site = Site::new(LONG).await;
-    let first = site.run_agent("first", Door::Unix(site.dir.path().join("agents.sock")));
+    let first = site.run_agent("first", ServerAddress::Unix(site.dir.path().join("agents.sock")));
     let token = site.token_file("token", &site.agent_token(1).await);
     let second = site.run_agent("second", site.door(&token));
     until("both are ready", async || {
@@ -155,12 +155,12 @@ async fn following_goes_on_with_the_next_leader_without_a_gap() {
     let servers = (0..3).map(|at| council.peers(at).to_string()).collect();
     let config = agent::Config {
         data_dir: council.dir.path().join("agent"),
-        door: Door::Join(Join { servers, token_file: Some(file) }),
+        server: ServerAddress::Join(Join { servers, token_file: Some(file) }),
         docker: "unix:///nowhere.sock".into(),
         labels: Default::default(),
         allow: Default::default(),
         advertised: Default::default(),
-        pulse: agent::watchdog::Watchdog::default(),
+        watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
     };
     let node = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));

@@ -1,6 +1,6 @@
 //! The Compose files of `examples/` are read without a problem; the only notice is that of the default restart.
 
-use cli::manifest::{Disk, Input, LoadOptions, Loaded, load};
+use compose::{Disk, Input, LoadOptions, Loaded, load};
 use std::collections::BTreeMap;
 use std::path::Path;
 

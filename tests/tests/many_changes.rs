@@ -76,7 +76,7 @@ async fn any_server_makes_them_also_when_the_leader_goes() {
     let follower = council.running().into_iter().find(|at| *at != leader).expect("there are three");
     let socket = council.home(leader).join("agents.sock");
     let open = tokio_stream::once(hello((&node_info(NODE, "alpha")).into())).chain(tokio_stream::pending());
-    let mut agents = AgentsClient::new(agent::session::Link::Unix(socket).channel());
+    let mut agents = AgentsClient::new(agent::link::Link::Unix(socket).channel());
     agents.session(open).await.expect("is let in").into_inner().message().await.expect("is welcome");
 
     let mut stream = Stream::open(council.control(follower)).await.expect("opens");

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent::identity::Join;
+use agent::link::ServerAddress;
 use agent::runtime::ContainerState;
 use agent::runtime::fake::FakeRuntime;
-use agent::session::Door;
 use proto::v1;
 use tests::site::{LONG, Site, client_id, shop, until};
 use tokio::io::copy_bidirectional;
@@ -70,7 +70,7 @@ async fn a_lost_host_is_taken_out_and_told_so_when_it_comes_back() {
     let site = Site::new(LONG).await;
     let (address, cut) = wire(site.ports[1]).await;
     let token = site.token_file("token", &site.agent_token(1).await);
-    let door = Door::Join(Join { servers: vec![address], token_file: Some(token.clone()) });
+    let door = ServerAddress::Join(Join { servers: vec![address], token_file: Some(token.clone()) });
     let second = site.run_agent("second", door);
     let lost = until_node(&site, "second", "ready").await.info.expect("it says who it is").id;
     let apply = v1::ApplyProjectRequest { request: request(), project: Some(shop(Vec::new())), ..Default::default() };

@@ -88,12 +88,12 @@ impl Screen {
         tokio::spawn(keep_time(engine.clone()));
         let config = Config {
             data_dir: at("agent"),
-            door: agent::session::Door::Unix(at("agents.sock")),
+            server: agent::link::ServerAddress::Unix(at("agents.sock")),
             docker: "unix:///nowhere".to_owned(),
             labels: Default::default(),
             allow: Default::default(),
             advertised: Default::default(),
-            pulse: Default::default(),
+            watchdog: Default::default(),
             halt: Default::default(),
         };
         let stop = CancellationToken::new();

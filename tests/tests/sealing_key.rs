@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::session::Link;
+use agent::link::Link;
 use proto::v1;
 use proto::v1::agent_message::Message as FromAgent;
 use proto::v1::agents_client::AgentsClient;

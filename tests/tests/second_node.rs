@@ -41,7 +41,7 @@ fn ready(snapshot: &v1::Snapshot) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_host_joins_by_a_token_and_runs_containers() {
     let site = Site::new(LONG).await;
-    let first = site.run_agent("first", agent::session::Door::Unix(site.dir.path().join("agents.sock")));
+    let first = site.run_agent("first", agent::link::ServerAddress::Unix(site.dir.path().join("agents.sock")));
     let (exit, token, notes) = ctl(site.dir.path(), "token create agent").await;
     assert_eq!(exit, 0, "{notes}");
     assert_eq!(token.lines().count(), 1, "only the token is on stdout: {token}");

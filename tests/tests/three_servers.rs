@@ -5,9 +5,9 @@ use std::sync::{Arc, LazyLock};
 
 use agent::clock::Clock;
 use agent::identity::Join;
+use agent::link::ServerAddress;
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
-use agent::session::Door;
 use cli::client::Client;
 use cli::context::Contexts;
 use cli::paths::Places;
@@ -83,7 +83,7 @@ async fn any_server_answers_and_one_may_go() {
     let stop = CancellationToken::new();
     let config = agent::Config {
         data_dir: council.dir.path().join("agent"),
-        door: Door::Join(Join {
+        server: ServerAddress::Join(Join {
             servers: followers.iter().map(|at| council.peers(*at).to_string()).collect(),
             token_file: Some(file),
         }),
@@ -91,7 +91,7 @@ async fn any_server_answers_and_one_may_go() {
         labels: Default::default(),
         allow: Default::default(),
         advertised: Default::default(),
-        pulse: agent::watchdog::Watchdog::default(),
+        watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
     };
     let node = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));
@@ -150,12 +150,12 @@ async fn the_host_of_a_server_that_stops_is_used_by_the_others() {
     let stop = CancellationToken::new();
     let config = agent::Config {
         data_dir: council.dir.path().join("agent"),
-        door: Door::Unix(council.home(leader).join("agents.sock")),
+        server: ServerAddress::Unix(council.home(leader).join("agents.sock")),
         docker: "unix:///nowhere.sock".into(),
         labels: Default::default(),
         allow: Default::default(),
         advertised: Default::default(),
-        pulse: agent::watchdog::Watchdog::default(),
+        watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
     };
     let node = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));

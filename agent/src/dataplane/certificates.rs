@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_dataplane::network::plan::Certificates;
 use gateway::CertificatePem;
 use proto::endpoint::EndpointTable;
 use proto::gateway::CertificateSource;
@@ -13,9 +14,6 @@ use tokio::sync::watch;
 use crate::files::BlobSource;
 
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
-
-/// By the names in the gateway's table. One stays until its successor has been fetched.
-pub type Certificates = imbl::OrdMap<String, CertificatePem>;
 
 pub async fn fetch(
     mut tables: watch::Receiver<Arc<EndpointTable>>,

@@ -6,17 +6,17 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_dataplane::network::connections::{Connections, has_clients};
+use agent_dataplane::network::namespace::{self, NamespaceSetup};
+use agent_dataplane::network::plan::Interface;
+use agent_dataplane::protocol::DataplaneStatus;
+use agent_dataplane::publish::publish;
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::id::TaskId;
 use proto::ranges::Ranges;
 use tokio::sync::watch;
 
-use super::protocol::DataplaneStatus;
-use crate::network::connections::{Connections, has_clients};
-use crate::network::namespace::{self, NamespaceSetup};
-use crate::network::plan::Interface;
-use crate::publish::publish;
-use crate::worker::View;
+use crate::view::View;
 
 /// Docker can give a running container another veth, and the host can gain IPv6, without any event.
 const RECHECK_EVERY: Duration = Duration::from_secs(2);

@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
+use agent_dataplane::network::connections::has_clients;
+use agent_dataplane::protocol::DataplaneStatus;
 use proto::assignment::Assignment;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-
-use super::protocol::DataplaneStatus;
-use crate::network::connections::has_clients;
 
 const RULES_WITHIN: Duration = Duration::from_secs(15);
 const PAUSED_WITHIN: Duration = Duration::from_secs(1);

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_dataplane::network::wireguard::keys::Keys;
 use proto::endpoint::EndpointTable;
 use proto::id::NodeId;
 use proto::overlay::WireguardKey;
 use tokio::sync::watch;
 
 use crate::fingerprint::Advertised;
-use crate::network::wireguard::keys::Keys;
 
 const ROTATE_AFTER: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Time for the table with the new key to reach the disk.

@@ -5,16 +5,16 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_dataplane::network::plan::Certificates;
+use agent_dataplane::network::plan::{Interface, LocalTask, NetworkPlan};
+use agent_dataplane::publish::publish;
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::endpoint::EndpointTable;
 use proto::id::TaskId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::certificates::Certificates;
-use crate::network::plan::{Interface, LocalTask, NetworkPlan};
-use crate::publish::publish;
-use crate::worker::View;
+use crate::view::View;
 
 /// How long after its start the new task of an update may refuse connections without its clients noticing.
 const WARM_UP: Duration = Duration::from_secs(30);

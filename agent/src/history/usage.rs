@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::store::RecordKind;
 use super::{NodeHistory, kernel};
-use crate::worker::View;
+use crate::view::View;
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(15);
 /// One sample a minute goes to disk.

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio_util::sync::CancellationToken;
 
+use crate::link::Link;
 use crate::runtime::{ContainerRuntime, RuntimeError};
-use crate::session::link::Link;
 
 const LOOK_EVERY: Duration = Duration::from_secs(600);
 /// How long an unused image is kept. A freshly built image is not part of a release yet.

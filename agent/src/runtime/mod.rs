@@ -6,6 +6,7 @@
 pub mod access;
 pub mod build;
 pub mod docker;
+#[cfg(any(test, feature = "fake"))]
 pub mod fake;
 pub mod translate;
 

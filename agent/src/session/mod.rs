@@ -7,6 +7,8 @@
 //! # Caveats
 //! If a set cannot be persisted, the node continues with the previous one.
 
+use agent_dataplane::fence::{self, Fence};
+use agent_dataplane::protocol::DataplaneStatus;
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::endpoint::{Deregistrations, EndpointChanges, EndpointTable};
 use proto::hello::{ENDPOINT_CHANGES, HelloProblem, accept, has_feature, hello};
@@ -25,8 +27,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::dataplane::protocol::DataplaneStatus;
-use crate::fence::{self, Fence};
 use crate::fingerprint::{Advertised, address_towards, fingerprint};
 use crate::identity;
 use crate::ledger::Ledger;
@@ -34,17 +34,15 @@ use crate::log_streams::LogStreams;
 use crate::reporter::{Batch, Reporter};
 use crate::runtime::EngineInfo;
 use crate::streams::StreamRequest;
-use crate::worker::View;
+use crate::view::View;
 use intake::Intake;
 use pace::{Beat, Pace};
 
-pub(crate) mod conditions;
 mod intake;
 mod inventory;
-pub(crate) mod link;
 pub mod pace;
 
-pub use link::{Door, Host, Link, ServerBlobs};
+use crate::link::Link;
 
 const RECONNECT_FIRST: Duration = Duration::from_millis(100);
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
@@ -54,10 +52,10 @@ const OUTGOING_MAX: usize = 64;
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
-    #[error("no server answers at {door}: {cause}")]
-    Connect { door: String, cause: String },
-    #[error("the server at {door} did not complete the handshake")]
-    NoWelcome { door: String },
+    #[error("no server answers at {address}: {cause}")]
+    Connect { address: String, cause: String },
+    #[error("the server at {address} did not complete the handshake")]
+    NoWelcome { address: String },
     /// The handshake showed that agent and server are incompatible.
     #[error(transparent)]
     Hello(#[from] HelloProblem),
@@ -146,7 +144,7 @@ impl Session {
         let (out, outgoing) = mpsc::channel(OUTGOING_MAX);
         let facts = self.facts();
         let opened = tokio::time::timeout(self.link.welcome_within(), self.open(&facts, &out, outgoing)).await;
-        let opened = opened.unwrap_or_else(|_| Err(SessionError::NoWelcome { door: self.link.address() }));
+        let opened = opened.unwrap_or_else(|_| Err(SessionError::NoWelcome { address: self.link.address() }));
         match opened {
             Ok(incoming) => Connection::new(self, intake, out, facts).carry(incoming).await,
             Err(held @ SessionError::Held { must_report, .. }) => {
@@ -181,7 +179,7 @@ impl Session {
         let node = fingerprint(self.node, facts.0.as_ref(), &self.labels, &facts.1);
         let wants_join_token = self.wants_token().await;
         let said = v1::AgentHello { hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
-        let connect = |cause: String| SessionError::Connect { door: self.link.address(), cause };
+        let connect = |cause: String| SessionError::Connect { address: self.link.address(), cause };
         out.try_send(message(v1::agent_message::Message::Hello(said))).map_err(|e| connect(e.to_string()))?;
         let opened = self.link.client().session(ReceiverStream::new(outgoing)).await;
         let mut incoming = opened.map_err(|status| refused(&status, connect))?.into_inner();
@@ -193,7 +191,7 @@ impl Session {
                 tracing::info!(session = welcome.session, "session begun");
                 Ok(incoming)
             }
-            Ok(_) => Err(SessionError::NoWelcome { door: self.link.address() }),
+            Ok(_) => Err(SessionError::NoWelcome { address: self.link.address() }),
             Err(status) => Err(refused(&status, |cause| SessionError::Ended { cause })),
         }
     }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::engine::world::empty_set;
 use crate::files::BlobSource;
+use crate::link::ServerBlobs;
 use proto::id::{BlobDigest, TaskId};
 use proto::revision::Revision;
 use proto::task_state::TaskStatus;
@@ -68,7 +69,7 @@ struct Test {
     accepted: watch::Receiver<Option<Arc<AssignmentSet>>>,
     reporter: Reporter,
     ledger: Arc<Ledger>,
-    door: Link,
+    link: Link,
     stop: CancellationToken,
     _conditions: watch::Sender<NodeConditions>,
     _view: watch::Sender<View>,
@@ -86,7 +87,7 @@ async fn begin() -> Test {
     tokio::spawn(
         tonic::transport::Server::builder().add_service(service).serve_with_incoming(UnixListenerStream::new(listener)),
     );
-    let door = Link::Unix(socket);
+    let link = Link::Unix(socket);
     let ledger = Arc::new(Ledger::open(&dir.path().join("node")).unwrap());
     let (accepted, accepted_seen) = watch::channel(None);
     let (endpoints, _) = watch::channel(Arc::default());
@@ -99,9 +100,9 @@ async fn begin() -> Test {
         dataplane: watch::channel(None).1,
         deregistrations: watch::Sender::default(),
         servers: Vec::new(),
-        logs: LogStreams::new(runtime, door.clone()),
+        logs: LogStreams::new(runtime, link.clone()),
         streams: mpsc::unbounded_channel().0,
-        link: door.clone(),
+        link: link.clone(),
         node: NODE,
         labels: BTreeMap::new(),
         ledger: Arc::clone(&ledger),
@@ -114,7 +115,7 @@ async fn begin() -> Test {
     let stop = CancellationToken::new();
     tokio::spawn(session.run(stop.clone()));
     let (_conditions, _view, _dir) = (conditions, view, dir);
-    Test { sessions, accepted: accepted_seen, reporter, ledger, door, stop, _conditions, _view, _dir }
+    Test { sessions, accepted: accepted_seen, reporter, ledger, link, stop, _conditions, _view, _dir }
 }
 
 impl Test {
@@ -267,7 +268,7 @@ async fn a_server_of_another_cluster_is_left() {
 #[tokio::test]
 async fn contents_are_fetched_for_this_node() {
     let test = begin().await;
-    let blobs = ServerBlobs { link: test.door.clone(), node: NODE };
+    let blobs = ServerBlobs { link: test.link.clone(), node: NODE };
     assert_eq!(blobs.fetch(&BlobDigest("abc".into())).await.unwrap(), b"abc");
 }
 

@@ -8,6 +8,7 @@ mod port_forward;
 mod process;
 mod volume;
 
+use agent_dataplane::client::gateway_metrics;
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::id::TaskId;
 use proto::streams::{Action, Input, Output};
@@ -21,12 +22,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
-use crate::dataplane::client::gateway_metrics;
 use crate::history::Sampler;
+use crate::link::Link;
 use crate::runtime::access::ContainerAccess;
 use crate::runtime::{ContainerRuntime, RuntimeError};
-use crate::session::Link;
-use crate::worker::View;
+use crate::view::View;
 
 /// The exit code that ctl has for this.
 const OUTCOME_UNKNOWN: i32 = 4;

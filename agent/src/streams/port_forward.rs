@@ -1,6 +1,7 @@
 //! `port-forward`: one TCP connection, made from inside the container's network namespace, so that it also reaches a
 //! server that listens only on the loopback address.
 
+use agent_dataplane::network::namespace;
 use futures_util::TryStreamExt;
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use std::io;
@@ -11,7 +12,6 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio_util::io::ReaderStream;
 
 use super::{Inputs, Outputs, StreamError, StreamTarget, problem};
-use crate::network::namespace;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 

@@ -1,5 +1,6 @@
 //! Executes the actions that `diff` returns. Each runs in its own Tokio task and reports back with an event.
 
+use agent_dataplane::fence::Fence;
 use futures_util::StreamExt;
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::id::TaskId;
@@ -15,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use super::steps::StepContext;
 use super::{Event, LIST_EVERY, WRITE_AFTER, Worker};
 use crate::engine::{Action, ContainerState, Step};
-use crate::fence::Fence;
 use crate::runtime::{ContainerRuntime, Identity, LogQuery};
 
 /// Log lines included in the status of a failed container.

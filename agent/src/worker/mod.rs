@@ -21,6 +21,8 @@ mod watch;
 #[cfg(test)]
 mod tests;
 
+use agent_dataplane::dns::zone::{OwnEndpoint, OwnView};
+use agent_dataplane::network::connections::Connections;
 use proto::assignment::{AssignmentSet, Desired, NodeNetwork};
 use proto::endpoint::Deregistrations;
 use proto::id::TaskId;
@@ -36,7 +38,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
 use crate::dataplane::gate::NetworkGate;
-use crate::dns::zone::{OwnEndpoint, OwnView};
 use crate::engine::ContainerState;
 use crate::engine::health::Sample;
 use crate::engine::{Container, Memory, Observed, Outcome, next_deadline, own_endpoints, strangers};
@@ -44,9 +45,9 @@ use crate::files::Files;
 use crate::history::NodeHistory;
 use crate::images::garbage_collection::OwnImages;
 use crate::ledger::Ledger;
-use crate::network::connections::Connections;
 use crate::reporter::Reporter;
 use crate::runtime::{ContainerRuntime, EngineInfo, Hint, Identity, RuntimeError};
+use crate::view::View;
 use crate::watchdog::Watchdog;
 use steps::{ContainerLook, StepRunner};
 
@@ -61,23 +62,6 @@ const WRITE_AFTER: Duration = Duration::from_millis(100);
 
 /// How long shutdown waits for creates and starts in flight.
 const END_WITHIN: Duration = Duration::from_secs(15);
-
-/// The state that the worker publishes to the rest of the agent.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct View {
-    /// This node's own endpoints, and its tasks that are stopped for good.
-    pub own: OwnView,
-    /// Container and `PROJECT/SERVICE.SLOT` of each task, for logs.
-    pub containers: BTreeMap<TaskId, (String, String)>,
-    /// Node conditions, except those of port forwarding and DNS.
-    pub conditions: NodeConditions,
-    /// `None` until Docker has responded.
-    pub engine: Option<EngineInfo>,
-    /// Interface name of the node's bridge, once it is made.
-    pub bridge: Option<String>,
-    /// Process ids of the tasks' running containers; `None` while Docker cannot be asked.
-    pub pids: Option<BTreeMap<TaskId, i64>>,
-}
 
 #[derive(Debug)]
 pub struct Parts {
@@ -94,7 +78,7 @@ pub struct Parts {
     pub gate: NetworkGate,
     pub history: NodeHistory,
     /// Ticked on each loop iteration.
-    pub pulse: Watchdog,
+    pub watchdog: Watchdog,
     /// Ends the loop like `stop`, but the caller then stops the containers, and the next run restarts them.
     pub halt: CancellationToken,
 }
@@ -168,7 +152,7 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
             worker.apply(event);
         }
         worker.turn();
-        worker.parts.pulse.beat();
+        worker.parts.watchdog.beat();
     }
     watching.abort();
     worker.cancels.values().for_each(CancellationToken::cancel);
@@ -417,7 +401,7 @@ impl Worker {
     /// Publishes the `View` if it changed.
     fn publish(&mut self) {
         let Some(set) = self.set.clone() else { return };
-        crate::publish::publish(&self.parts.view, self.view(&set));
+        agent_dataplane::publish::publish(&self.parts.view, self.view(&set));
     }
 
     fn view(&self, set: &AssignmentSet) -> View {

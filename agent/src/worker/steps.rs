@@ -51,7 +51,7 @@ pub struct StepContext {
     pub network: NodeNetwork,
     pub assignment: Assignment,
     /// Set if the task may run only under a lease.
-    pub fence: Option<crate::fence::Fence>,
+    pub fence: Option<agent_dataplane::fence::Fence>,
     /// Aborts work that is safe to abandon, such as a pull.
     pub cancel: CancellationToken,
     /// For `network_mode: service:NAME`, the running container of that service.
@@ -257,7 +257,8 @@ impl StepRunner {
 
     async fn files(&self, context: &StepContext) -> Result<TaskFiles, StepError> {
         let (project, naming) = (&context.assignment.service.project, &context.assignment.container.naming);
-        let resolv_conf = crate::dns::resolv_conf::resolv_conf(context.network.gateway.into(), project, naming);
+        let resolv_conf =
+            agent_dataplane::dns::resolv_conf::resolv_conf(context.network.gateway.into(), project, naming);
         let placed = tokio::select! {
             placed = self.files.ensure(&context.assignment, &resolv_conf) => placed,
             () = context.cancel.cancelled() => return Err(StepError::Cancelled),

@@ -244,7 +244,7 @@ impl Node {
             connections: connections.clone(),
             deregistrations: deregistrations.subscribe(),
             gate: Default::default(),
-            pulse: Watchdog::default(),
+            watchdog: Watchdog::default(),
             halt: CancellationToken::new(),
         };
         let stop = CancellationToken::new();

@@ -15,11 +15,18 @@ fn main() -> ExitCode {
         // For `wherry agent ...`, drop `wherry` so that the program sees its own name as argv[0].
         None => words.get(1).and_then(|word| word.to_str()).and_then(role).inspect(|_| drop(words.remove(0))),
     };
-    let words = words.into_iter();
     match role {
+        #[cfg(target_os = "linux")]
         Some(Program::Orchestrator) => orchestrator::program::main(words),
+        #[cfg(target_os = "linux")]
         Some(Program::Agent) => agent::program::main(words),
-        Some(Program::Dataplane) => agent::dataplane::program::main(words),
+        #[cfg(target_os = "linux")]
+        Some(Program::Dataplane) => agent_dataplane::program::main(words),
+        #[cfg(not(target_os = "linux"))]
+        Some(Program::Orchestrator | Program::Agent | Program::Dataplane) => {
+            eprintln!("error: servers and agents run on Linux only");
+            ExitCode::FAILURE
+        }
         Some(Program::Ctl) | None => cli::main(words),
     }
 }

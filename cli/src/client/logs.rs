@@ -92,7 +92,7 @@ impl Logs {
                 }
                 Ok(None) if self.is_earlier && !self.follows() => return Ok(None),
                 Ok(None) => self.client.stream_ended(),
-                Err(status) => self.client.judge_stream(READING, &status),
+                Err(status) => self.client.stream_error(READING, &status),
             };
             self.stream = None;
             if self.follows() {

@@ -377,7 +377,7 @@ impl Client {
             let may_go_better =
                 is_undecided || self.transport.pass_over(turn, &status) && (strangers == 0 || strangers < servers);
             if !may_go_better || Instant::now() + pause >= end {
-                return Err(self.judge(what, within, changes, &status));
+                return Err(self.call_error(what, within, changes, &status));
             }
             sleep(pause).await;
             pause = (pause * 2).min(RETRY_MAX);
@@ -409,7 +409,7 @@ impl Client {
             strangers += 1;
             let is_passed_over = self.transport.pass_over(turn, &status) && status.code() == Code::Unauthenticated;
             if !is_passed_over || strangers >= servers {
-                return Err(self.judge(what, self.read_deadline, false, &status));
+                return Err(self.call_error(what, self.read_deadline, false, &status));
             }
         }
     }
@@ -420,11 +420,11 @@ impl Client {
     }
 
     /// Converts a gRPC error received in the middle of a stream.
-    pub fn judge_stream(&self, what: &'static str, status: &Status) -> CallError {
-        self.judge(what, self.read_deadline, false, status)
+    pub fn stream_error(&self, what: &'static str, status: &Status) -> CallError {
+        self.call_error(what, self.read_deadline, false, status)
     }
 
-    fn judge(&self, what: &'static str, within: Duration, changes: bool, status: &Status) -> CallError {
+    fn call_error(&self, what: &'static str, within: Duration, changes: bool, status: &Status) -> CallError {
         let message = proto::peer::explain_status(status);
         match status.code() {
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown if changes => {

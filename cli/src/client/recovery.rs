@@ -16,7 +16,7 @@ impl Client {
         loop {
             let next = tokio::time::timeout(self.read_deadline, parts.message()).await;
             let next = next.map_err(|_| CallError::Deadline { what, after_s: self.read_deadline.as_secs() })?;
-            let Some(part) = next.map_err(|status| self.judge_stream(what, &status))? else { break };
+            let Some(part) = next.map_err(|status| self.stream_error(what, &status))? else { break };
             summary = summary.or(part.summary);
             content.extend(part.content);
         }

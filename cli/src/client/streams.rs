@@ -60,7 +60,7 @@ impl Client {
         let answer = tokio::time::timeout(OPEN_WITHIN, call).await.unwrap_or(Err(Status::deadline_exceeded("")));
         let answer = answer.map_err(|status| match status.code() {
             Code::Aborted | Code::PermissionDenied => Failure::refused(status.message()),
-            _ => self.judge(OPENING, OPEN_WITHIN, false, &transport::server_gone(status)).into(),
+            _ => self.call_error(OPENING, OPEN_WITHIN, false, &transport::server_gone(status)).into(),
         })?;
         let mut output = TaskOutput(answer.into_inner());
         match output.next().await? {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use compose::Loaded;
 use proto::id::ServiceName;
 use proto::spec::{DependencyCondition, HealthSpec, ProjectSpec, RestartPolicy, ServiceSpec};
 use proto::states::{ServiceChange, VolumeState};
@@ -15,7 +16,6 @@ use super::{report, submit};
 use crate::args::{ApplyArgs, DataFormat, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
-use crate::manifest::Loaded;
 use crate::manifest_loader;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
 use crate::output::views;

@@ -3,12 +3,12 @@
 //! Checks what `ctl apply` would send, without contacting a server or building. Called by `lib.rs`.
 
 use anstyle::Style;
+use compose::{CheckReport, Disk, KeyReport, Support};
 use serde::Serialize;
 use std::fmt::Write;
 
 use crate::args::{CheckArgs, Format, ManifestArgs};
 use crate::exit::{Exit, Failure};
-use crate::manifest::{self, CheckReport, Disk, KeyReport, Support};
 use crate::manifest_loader;
 use crate::name::plural;
 use crate::output::json::{to_json, to_yaml};
@@ -62,7 +62,7 @@ pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
         Some(path) => ManifestArgs { file: vec![path.clone()], ..args.manifest.clone() },
         None => args.manifest.clone(),
     };
-    let checked = manifest::check(&manifest_loader::options(session, &manifest)?, &Disk);
+    let checked = compose::check(&manifest_loader::options(session, &manifest)?, &Disk);
     let shown: Vec<&KeyReport> =
         checked.keys.iter().filter(|key| !args.quiet || key.verdict != Support::Honoured).collect();
     let text = match args.output.format {
@@ -87,7 +87,7 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport]) -> Report<'c> {
         col: key.at.col,
         messages: key.said.iter().map(|s| Message { text: &s.text, hint: s.hint.as_deref() }).collect(),
     };
-    let remark = |n: &'c manifest::Notice| Remark { file: &n.file, line: n.line, col: n.col, text: &n.text };
+    let remark = |n: &'c compose::Notice| Remark { file: &n.file, line: n.line, col: n.col, text: &n.text };
     Report {
         kind: "KeyList",
         project: checked.project.as_ref().map(|name| name.as_str()),

@@ -4,11 +4,11 @@
 
 use std::fmt::Write;
 
+use compose::{Config, Disk, Loaded};
 use serde_json::{Map, Value};
 
 use crate::args::{ConfigArgs, ConfigFormat, ConfigPart};
 use crate::exit::{Exit, Failure};
-use crate::manifest::{self, Config, Disk, Loaded};
 use crate::manifest_loader;
 use crate::output::json::to_json;
 use crate::session::Session;
@@ -25,7 +25,7 @@ pub fn run(session: &mut Session, args: &ConfigArgs) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
     let options = manifest_loader::options(session, &args.manifest)?;
-    let config = manifest::config(&options, &Disk, !args.no_interpolate).map_err(|p| manifest_loader::refuse(&p))?;
+    let config = compose::config(&options, &Disk, !args.no_interpolate).map_err(|p| manifest_loader::refuse(&p))?;
     session.terminal.notes(&config.notices);
     let text = match (part(&config, &args.part), args.format) {
         (Some(lines), _) => lines.iter().map(|line| format!("{line}\n")).collect(),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
+use compose::Loaded;
 use proto::states::VolumeState;
 use proto::v1;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -22,7 +23,6 @@ use crate::dev::daemon::Build;
 use crate::dev::home::Home;
 use crate::dev::{checks, daemon};
 use crate::exit::{Exit, Failure};
-use crate::manifest::Loaded;
 use crate::manifest_loader;
 use crate::name;
 use crate::output::style::{BOLD, DIM, paint};

@@ -61,7 +61,7 @@ async fn list(
 ) -> Result<Exit, Failure> {
     let mut stream = client.events(request).await?;
     let mut snapshot = v1::Snapshot::default();
-    while let Some(batch) = stream.message().await.map_err(|s| client.judge_stream(WATCHING, &s))? {
+    while let Some(batch) = stream.message().await.map_err(|s| client.stream_error(WATCHING, &s))? {
         snapshot.at_unix_ms = batch.at_unix_ms;
         snapshot.revision = batch.revision;
         snapshot.events.extend(batch.events);
@@ -127,7 +127,7 @@ async fn tell(
         let batch = match stream.message().await {
             Ok(Some(batch)) => batch,
             Ok(None) => return Ok(client.stream_ended()),
-            Err(status) => return Ok(client.judge_stream(WATCHING, &status)),
+            Err(status) => return Ok(client.stream_error(WATCHING, &status)),
         };
         *lost_since = None;
         if batch.missed > 0 {

@@ -7,8 +7,8 @@ use std::io::ErrorKind;
 use proto::assignment::Desired;
 use proto::states::ServerRole;
 
-use super::cluster::{Mode, mode};
 use super::delete::confirm;
+use super::host_programs::{Mode, mode};
 use crate::args::ClusterLeaveArgs;
 use crate::client::Client;
 use crate::dev::{self, checks};

@@ -5,45 +5,52 @@ pub mod apply;
 pub mod audit;
 pub mod backup;
 pub mod check;
-pub mod cluster;
 pub mod completion;
 pub mod config;
 pub mod context;
 pub mod cp;
 pub mod delete;
 pub mod describe;
-pub mod dev;
 pub mod dns;
 pub mod drain;
 pub mod events;
 pub mod exec;
 pub mod gateway;
 pub mod get;
-pub mod leave;
 pub mod lifecycle;
 pub mod logs;
 pub mod node;
 pub mod operator;
 pub mod plan;
 pub mod port_forward;
-mod previous_logs;
 pub mod readiness;
 pub mod report;
-pub mod restore;
 pub mod rollout;
 pub mod rotate_key;
 mod routes;
 pub mod run;
 pub mod scale;
 pub mod server;
+pub mod settings;
 mod submit;
 pub mod token;
 pub mod top;
 pub mod version;
 pub mod volume;
-mod volume_copy;
 pub mod wait;
 pub mod why;
+
+// These run a server or an agent on this machine.
+#[cfg(target_os = "linux")]
+pub mod cluster;
+#[cfg(target_os = "linux")]
+pub mod dev;
+#[cfg(target_os = "linux")]
+mod host_programs;
+#[cfg(target_os = "linux")]
+pub mod leave;
+#[cfg(target_os = "linux")]
+pub mod restore;
 
 #[cfg(test)]
 mod audit_tests;

@@ -113,7 +113,7 @@ impl Judge {
     }
 
     /// Evaluates a snapshot. `now_ms`: the time since the wait began.
-    pub fn judge(&mut self, snapshot: &v1::Snapshot, now_ms: u64) -> Verdict {
+    pub fn assess(&mut self, snapshot: &v1::Snapshot, now_ms: u64) -> Verdict {
         if snapshot.revision < self.goal.revision {
             return Verdict::Wait;
         }

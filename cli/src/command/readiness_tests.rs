@@ -51,76 +51,76 @@ fn all_running_is_done() {
         vec![service("shop/web", "running", 2, 2), service("shop/migrate", "complete", 1, 0)],
         vec![task(1, "shop/web.1", "ready"), task(2, "shop/web.2", "ready")],
     );
-    assert_eq!(Judge::new(goal(&[("web", 2), ("migrate", 1)])).judge(&snapshot, 0), Verdict::Done);
+    assert_eq!(Judge::new(goal(&[("web", 2), ("migrate", 1)])).assess(&snapshot, 0), Verdict::Done);
 }
 
 #[test]
 fn a_lost_task_is_waited_for_only_until_it_is_replaced() {
-    let (mut judge, lost) = (Judge::new(goal(&[("web", 1)])), task(1, "shop/web.1", "lost"));
-    assert_eq!(judge.judge(&shop(vec![service("shop/web", "degraded", 1, 0)], vec![lost.clone()]), 0), Verdict::Wait);
+    let (mut assess, lost) = (Judge::new(goal(&[("web", 1)])), task(1, "shop/web.1", "lost"));
+    assert_eq!(assess.assess(&shop(vec![service("shop/web", "degraded", 1, 0)], vec![lost.clone()]), 0), Verdict::Wait);
     let replaced = shop(vec![service("shop/web", "running", 1, 1)], vec![lost, task(2, "shop/web.1", "ready")]);
-    assert_eq!(judge.judge(&replaced, 0), Verdict::Done);
+    assert_eq!(assess.assess(&replaced, 0), Verdict::Done);
 }
 
 #[test]
 fn an_earlier_snapshot_says_nothing() {
     let mut snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![task(1, "shop/web.1", "ready")]);
     snapshot.revision = 1;
-    assert_eq!(Judge::new(goal(&[("web", 1)])).judge(&snapshot, 0), Verdict::Wait);
+    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Wait);
 }
 
 #[test]
 fn a_missing_service_replica_or_generation_is_waited_for() {
-    let mut judge = Judge::new(goal(&[("web", 2)]));
-    assert_eq!(judge.judge(&shop(vec![], vec![]), 0), Verdict::Wait);
-    assert_eq!(judge.judge(&shop(vec![service("shop/web", "starting", 2, 1)], vec![]), 0), Verdict::Wait);
+    let mut assess = Judge::new(goal(&[("web", 2)]));
+    assert_eq!(assess.assess(&shop(vec![], vec![]), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&shop(vec![service("shop/web", "starting", 2, 1)], vec![]), 0), Verdict::Wait);
     let old = v1::Service { current: 1, ..service("shop/web", "running", 2, 2) };
-    assert_eq!(judge.judge(&shop(vec![old], vec![]), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&shop(vec![old], vec![]), 0), Verdict::Wait);
     let before_the_change = service("shop/web", "running", 1, 1);
-    assert_eq!(judge.judge(&shop(vec![before_the_change], vec![]), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&shop(vec![before_the_change], vec![]), 0), Verdict::Wait);
 }
 
 #[test]
 fn without_a_check_a_task_must_run_for_a_moment() {
     let fresh = || with(task(1, "shop/web.1", "ready"), |_, status| status.started_at_unix_ms = Some(NOW - 10));
     let snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![fresh()]);
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&snapshot, 0), Verdict::Wait);
-    assert_eq!(judge.judge(&snapshot, SETTLE_MS - 1), Verdict::Wait);
-    assert_eq!(judge.judge(&snapshot, SETTLE_MS), Verdict::Done);
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(assess.assess(&snapshot, SETTLE_MS - 1), Verdict::Wait);
+    assert_eq!(assess.assess(&snapshot, SETTLE_MS), Verdict::Done);
 
     let again = with(fresh(), |_, status| status.incarnation = 2);
     let restarted = shop(vec![service("shop/web", "running", 1, 1)], vec![again]);
-    assert_eq!(judge.judge(&restarted, SETTLE_MS + 1), Verdict::Wait, "a restart begins anew");
+    assert_eq!(assess.assess(&restarted, SETTLE_MS + 1), Verdict::Wait, "a restart begins anew");
 
     let checked = with(fresh(), |_, status| status.health = v1::Health::Healthy.into());
     let healthy = shop(vec![service("shop/web", "running", 1, 1)], vec![checked]);
-    assert_eq!(Judge::new(goal(&[("web", 1)])).judge(&healthy, 0), Verdict::Done, "a check that succeeded is enough");
+    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&healthy, 0), Verdict::Done, "a check that succeeded is enough");
 }
 
 #[test]
 fn no_replicas_means_no_tasks() {
-    let mut judge = Judge::new(goal(&[("web", 0)]));
+    let mut assess = Judge::new(goal(&[("web", 0)]));
     let stopping = shop(vec![service("shop/web", "running", 0, 0)], vec![task(1, "shop/web.1", "stopping")]);
-    assert_eq!(judge.judge(&stopping, 0), Verdict::Wait);
-    assert_eq!(judge.judge(&shop(vec![service("shop/web", "running", 0, 0)], vec![]), 0), Verdict::Done);
+    assert_eq!(assess.assess(&stopping, 0), Verdict::Wait);
+    assert_eq!(assess.assess(&shop(vec![service("shop/web", "running", 0, 0)], vec![]), 0), Verdict::Done);
 }
 
 #[test]
 fn a_removed_service_must_be_gone() {
     let mut goal = goal(&[]);
     goal.removed.insert("old".into());
-    let mut judge = Judge::new(goal);
-    assert_eq!(judge.judge(&shop(vec![service("shop/old", "deleting", 1, 0)], vec![]), 0), Verdict::Wait);
-    assert_eq!(judge.judge(&shop(vec![], vec![task(1, "shop/old.1", "stopping")]), 0), Verdict::Wait);
-    assert_eq!(judge.judge(&shop(vec![], vec![]), 0), Verdict::Done);
+    let mut assess = Judge::new(goal);
+    assert_eq!(assess.assess(&shop(vec![service("shop/old", "deleting", 1, 0)], vec![]), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&shop(vec![], vec![task(1, "shop/old.1", "stopping")]), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&shop(vec![], vec![]), 0), Verdict::Done);
 }
 
 #[test]
 fn a_failed_pull_fails_at_once_and_says_that_the_old_still_serves() {
     let tasks = vec![outdated(task(1, "shop/web.1", "ready")), failed_to_pull(2, "shop/web.1")];
     let snapshot = shop(vec![service("shop/web", "updating", 1, 1)], tasks);
-    let troubles = failed(Judge::new(goal(&[("web", 1)])).judge(&snapshot, 0));
+    let troubles = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
     assert_eq!(troubles.len(), 1);
     assert_eq!(troubles[0].subject, "shop/web.1");
     assert_eq!(troubles[0].reason, "image `img:2` cannot be pulled: manifest unknown");
@@ -131,17 +131,17 @@ fn a_failed_pull_fails_at_once_and_says_that_the_old_still_serves() {
 fn a_failure_of_the_old_generation_is_not_ours() {
     let tasks = vec![outdated(failed_to_pull(1, "shop/web.1")), task(2, "shop/web.1", "preparing")];
     let snapshot = shop(vec![service("shop/web", "updating", 1, 0)], tasks);
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&snapshot, 0), Verdict::Wait);
-    assert_eq!(judge.judge(&snapshot, 60_000), Verdict::Wait);
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(assess.assess(&snapshot, 60_000), Verdict::Wait);
 }
 
 #[test]
 fn a_single_service_that_crashes_three_times_has_failed() {
     let at = |times| shop(vec![service("shop/web", "starting", 1, 0)], vec![crashing(1, "shop/web.1", times)]);
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&at(2), 0), Verdict::Wait);
-    let troubles = failed(judge.judge(&at(3), 10));
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&at(2), 0), Verdict::Wait);
+    let troubles = failed(assess.assess(&at(3), 10));
     assert_eq!(troubles[0].reason, "crash-looping: exited with code 1, 3 times in a row");
     assert_eq!(troubles[0].log, ["no database"]);
 }
@@ -150,7 +150,7 @@ fn a_single_service_that_crashes_three_times_has_failed() {
 fn running_out_of_memory_is_named() {
     let oom = with(crashing(1, "shop/web.1", 4), |_, status| status.oom_killed = true);
     let snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![oom]);
-    let troubles = failed(Judge::new(goal(&[("web", 1)])).judge(&snapshot, 0));
+    let troubles = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
     assert_eq!(troubles[0].reason, "crash-looping: killed for lack of memory, 4 times in a row");
 }
 
@@ -161,15 +161,15 @@ fn a_crash_loop_is_forgiven_while_what_it_needs_still_starts() {
     let starting = shop(db("starting", 0), vec![task(1, "shop/db.1", "starting"), crashing(2, "shop/web.1", 5)]);
     let ready = shop(db("running", 1), vec![task(1, "shop/db.1", "ready"), crashing(2, "shop/web.1", 6)]);
 
-    let mut judge = Judge::new(goal.clone());
-    assert_eq!(judge.judge(&starting, 0), Verdict::Wait);
-    assert_eq!(judge.judge(&starting, PATIENCE_CRASH_MS - 5_000), Verdict::Wait);
-    assert_eq!(judge.judge(&ready, PATIENCE_CRASH_MS - 4_900), Verdict::Wait, "it has not had its turn yet");
-    assert_eq!(failed(judge.judge(&ready, PATIENCE_CRASH_MS - 4_900 + PATIENCE_MS)).len(), 1);
+    let mut assess = Judge::new(goal.clone());
+    assert_eq!(assess.assess(&starting, 0), Verdict::Wait);
+    assert_eq!(assess.assess(&starting, PATIENCE_CRASH_MS - 5_000), Verdict::Wait);
+    assert_eq!(assess.assess(&ready, PATIENCE_CRASH_MS - 4_900), Verdict::Wait, "it has not had its turn yet");
+    assert_eq!(failed(assess.assess(&ready, PATIENCE_CRASH_MS - 4_900 + PATIENCE_MS)).len(), 1);
 
-    let mut judge = Judge::new(goal);
-    assert_eq!(judge.judge(&starting, 0), Verdict::Wait);
-    assert_eq!(failed(judge.judge(&starting, PATIENCE_CRASH_MS))[0].subject, "shop/web.1");
+    let mut assess = Judge::new(goal);
+    assert_eq!(assess.assess(&starting, 0), Verdict::Wait);
+    assert_eq!(failed(assess.assess(&starting, PATIENCE_CRASH_MS))[0].subject, "shop/web.1");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn a_loop_that_ended_well_is_forgotten() {
         status.phase = v1::Phase::Running.into();
     });
     let snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![recovered]);
-    assert_eq!(Judge::new(goal(&[("web", 1)])).judge(&snapshot, 0), Verdict::Done);
+    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Done);
 }
 
 #[test]
@@ -191,14 +191,14 @@ fn a_passing_trouble_is_not_believed_and_a_lasting_one_is() {
         let web = v1::Service { ports: vec![port], ..service("shop/web", "running", 1, 1) };
         shop(vec![web], vec![task(1, "shop/web.1", "ready")])
     };
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&blocked("address in use"), 0), Verdict::Wait);
-    assert_eq!(judge.judge(&shop(vec![service("shop/web", "starting", 1, 0)], vec![]), 1_000), Verdict::Wait);
-    assert_eq!(judge.judge(&blocked("address in use"), 2_000), Verdict::Wait);
-    assert_eq!(judge.judge(&blocked("address in use"), 2_000 + PATIENCE_MS - 1), Verdict::Wait);
-    let troubles = failed(judge.judge(&blocked("address in use"), 2_000 + PATIENCE_MS));
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&blocked("address in use"), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&shop(vec![service("shop/web", "starting", 1, 0)], vec![]), 1_000), Verdict::Wait);
+    assert_eq!(assess.assess(&blocked("address in use"), 2_000), Verdict::Wait);
+    assert_eq!(assess.assess(&blocked("address in use"), 2_000 + PATIENCE_MS - 1), Verdict::Wait);
+    let troubles = failed(assess.assess(&blocked("address in use"), 2_000 + PATIENCE_MS));
     assert_eq!(troubles[0].reason, "port 8080 cannot be published: address in use");
-    assert_eq!(judge.judge(&blocked(""), 9_000), Verdict::Done);
+    assert_eq!(assess.assess(&blocked(""), 9_000), Verdict::Done);
 }
 
 #[test]
@@ -206,9 +206,9 @@ fn what_fits_on_no_node_fails() {
     let reason = "no node has 8 processors free: 1 of 1 too small";
     let web = v1::Service { reason: reason.into(), unplaced: 1, ..service("shop/web", "failed", 1, 0) };
     let snapshot = shop(vec![web], vec![]);
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&snapshot, 0), Verdict::Wait);
-    let troubles = failed(judge.judge(&snapshot, PATIENCE_MS));
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
+    let troubles = failed(assess.assess(&snapshot, PATIENCE_MS));
     assert_eq!((troubles[0].subject.as_str(), troubles[0].reason.as_str()), ("shop/web", reason));
 }
 
@@ -216,9 +216,9 @@ fn what_fits_on_no_node_fails() {
 fn waiting_for_a_dependency_is_no_trouble() {
     let web = v1::Service { reason: "waits for db to be healthy".into(), ..service("shop/web", "waiting", 1, 0) };
     let snapshot = shop(vec![web], vec![]);
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&snapshot, 0), Verdict::Wait);
-    assert_eq!(judge.judge(&snapshot, 250_000), Verdict::Wait);
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(assess.assess(&snapshot, 250_000), Verdict::Wait);
 }
 
 #[test]
@@ -228,9 +228,9 @@ fn a_job_that_ended_badly_fails() {
         task.reason = "exited with code 1".into();
     });
     let snapshot = shop(vec![service("shop/job", "failed", 1, 0)], vec![ended]);
-    let mut judge = Judge::new(goal(&[("job", 1)]));
-    assert_eq!(judge.judge(&snapshot, 0), Verdict::Wait);
-    assert_eq!(failed(judge.judge(&snapshot, PATIENCE_MS)).len(), 1, "the task and its service are one trouble");
+    let mut assess = Judge::new(goal(&[("job", 1)]));
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(failed(assess.assess(&snapshot, PATIENCE_MS)).len(), 1, "the task and its service are one trouble");
 }
 
 #[test]
@@ -238,10 +238,10 @@ fn without_a_usable_node_it_fails_in_the_end() {
     let mut snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![]);
     snapshot.nodes[0].conditions =
         Some(v1::NodeConditions { engine_problem: "Docker does not answer".into(), ..Default::default() });
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&snapshot, 0), Verdict::Wait);
-    assert_eq!(judge.judge(&snapshot, PATIENCE_NODES_MS - 1), Verdict::Wait);
-    let troubles = failed(judge.judge(&snapshot, PATIENCE_NODES_MS));
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(assess.assess(&snapshot, PATIENCE_NODES_MS - 1), Verdict::Wait);
+    let troubles = failed(assess.assess(&snapshot, PATIENCE_NODES_MS));
     assert_eq!(troubles[0].reason, "no node is ready: Docker does not answer");
 }
 
@@ -249,12 +249,12 @@ fn without_a_usable_node_it_fails_in_the_end() {
 fn a_later_release_or_a_deletion_ends_the_waiting() {
     let mut snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![]);
     snapshot.projects[0].release = 2;
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert!(matches!(judge.judge(&snapshot, 0), Verdict::Superseded(words) if words.contains("release 2")));
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert!(matches!(assess.assess(&snapshot, 0), Verdict::Superseded(words) if words.contains("release 2")));
     snapshot.projects[0].state = "deleting".into();
-    assert!(matches!(judge.judge(&snapshot, 0), Verdict::Superseded(words) if words.contains("is being deleted")));
+    assert!(matches!(assess.assess(&snapshot, 0), Verdict::Superseded(words) if words.contains("is being deleted")));
     snapshot.projects.clear();
-    assert!(matches!(judge.judge(&snapshot, 0), Verdict::Superseded(words) if words.contains("was deleted")));
+    assert!(matches!(assess.assess(&snapshot, 0), Verdict::Superseded(words) if words.contains("was deleted")));
 }
 
 #[test]
@@ -263,8 +263,8 @@ fn lines_say_how_far_each_service_is() {
     goal.removed.insert("old".into());
     let web = v1::Service { reason: "waits for db".into(), ..service("shop/web", "waiting", 2, 0) };
     let snapshot = shop(vec![service("shop/db", "running", 1, 1), web], vec![task(1, "shop/db.1", "ready")]);
-    let judge = Judge::new(goal);
-    let lines: Vec<String> = judge
+    let assess = Judge::new(goal);
+    let lines: Vec<String> = assess
         .lines(&snapshot, 0)
         .into_iter()
         .map(|l| format!("{} {} {} {} {}", l.name, l.state, l.count, l.reason, l.settled))
@@ -284,20 +284,20 @@ fn rolling(mut service: v1::Service, state: &str, change: impl FnOnce(&mut v1::R
 
 #[test]
 fn a_rollout_is_waited_for_and_its_troubles_are_the_servers_to_judge() {
-    let mut judge = Judge::new(goal(&[("web", 1)]));
+    let mut assess = Judge::new(goal(&[("web", 1)]));
     let updating = rolling(service("shop/web", "updating", 1, 1), "running", |_| {});
     let tasks = vec![outdated(task(1, "shop/web.1", "ready")), failed_to_pull(2, "shop/web.1")];
     let snapshot = shop(vec![updating], tasks);
     for now_ms in [0, PATIENCE_MS, 60_000] {
-        assert_eq!(judge.judge(&snapshot, now_ms), Verdict::Wait, "after {now_ms} ms");
+        assert_eq!(assess.assess(&snapshot, now_ms), Verdict::Wait, "after {now_ms} ms");
     }
     let done = rolling(service("shop/web", "running", 1, 1), "done", |_| {});
-    assert_eq!(judge.judge(&shop(vec![done], vec![task(3, "shop/web.1", "ready")]), 61_000), Verdict::Done);
+    assert_eq!(assess.assess(&shop(vec![done], vec![task(3, "shop/web.1", "ready")]), 61_000), Verdict::Done);
 }
 
 #[test]
 fn a_release_that_is_taken_back_is_told_once_the_earlier_one_runs() {
-    let mut judge = Judge::new(goal(&[("db", 1), ("web", 1)]));
+    let mut assess = Judge::new(goal(&[("db", 1), ("web", 1)]));
     let back = |name: &str, state: &str| {
         rolling(service(name, "running", 1, 1), state, |r| {
             r.release = 2;
@@ -311,11 +311,11 @@ fn a_release_that_is_taken_back_is_told_once_the_earlier_one_runs() {
         snapshot.projects[0].release = 2;
         snapshot
     };
-    assert_eq!(judge.judge(&later("rolling-back"), 0), Verdict::Wait);
-    let Verdict::RolledBack(taken) = judge.judge(&later("rolled-back"), 0) else { panic!("is rolled back") };
+    assert_eq!(assess.assess(&later("rolling-back"), 0), Verdict::Wait);
+    let Verdict::RolledBack(taken) = assess.assess(&later("rolled-back"), 0) else { panic!("is rolled back") };
     assert_eq!((taken.release, taken.trouble.subject.as_str()), (1, "shop/web"));
     assert_eq!((taken.trouble.reason.as_str(), taken.trouble.log.len()), ("web.1: exit code 1", 1));
-    let stuck = failed(judge.judge(&later("failed"), 0));
+    let stuck = failed(assess.assess(&later("failed"), 0));
     assert!(stuck[0].reason.contains("so did the rollback"), "{stuck:?}");
 }
 
@@ -323,18 +323,18 @@ fn a_release_that_is_taken_back_is_told_once_the_earlier_one_runs() {
 fn a_paused_rollout_is_not_waited_for() {
     let paused = rolling(service("shop/web", "paused", 1, 1), "paused", |r| r.cause = "web.1: exit code 1".into());
     let snapshot = shop(vec![paused], vec![task(1, "shop/web.1", "ready")]);
-    let told = failed(Judge::new(goal(&[("web", 1)])).judge(&snapshot, 0));
+    let told = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
     assert_eq!(told[0].reason, "its rollout is paused: web.1: exit code 1");
 }
 
 #[test]
 fn what_runs_once_is_waited_for_to_its_end() {
-    let mut judge = Judge::new(WaitGoal { once: ["migrate".to_owned()].into(), ..goal(&[("migrate", 1)]) });
+    let mut assess = Judge::new(WaitGoal { once: ["migrate".to_owned()].into(), ..goal(&[("migrate", 1)]) });
     let running_for = |ms: u64| {
         let task = with(task(1, "shop/migrate.1", "ready"), |_, status| status.started_at_unix_ms = Some(NOW - ms));
         shop(vec![service("shop/migrate", "running", 1, 1)], vec![task])
     };
-    assert_eq!(judge.judge(&running_for(30_000), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&running_for(30_000), 0), Verdict::Wait);
     let ended = with(task(1, "shop/migrate.1", "failed"), |task, status| {
         status.phase = v1::Phase::Exited.into();
         status.exit_code = Some(3);
@@ -342,9 +342,9 @@ fn what_runs_once_is_waited_for_to_its_end() {
         task.reason = "exit code 3".into();
     });
     let ended = shop(vec![service("shop/migrate", "failed", 1, 0)], vec![ended]);
-    assert_eq!(judge.judge(&ended, 31_000), Verdict::Wait);
-    assert_eq!(failed(judge.judge(&ended, 31_000 + PATIENCE_MS))[0].reason, "exit code 3");
-    assert_eq!(judge.judge(&running_for(ONCE_MS), 0), Verdict::Done, "it is a server after all");
+    assert_eq!(assess.assess(&ended, 31_000), Verdict::Wait);
+    assert_eq!(failed(assess.assess(&ended, 31_000 + PATIENCE_MS))[0].reason, "exit code 3");
+    assert_eq!(assess.assess(&running_for(ONCE_MS), 0), Verdict::Done, "it is a server after all");
 }
 
 #[test]
@@ -354,7 +354,7 @@ fn a_port_that_no_node_has_bound_yet_is_waited_for() {
         let ports = vec![v1::PublishedPort { port: Some(port), bound, ..v1::PublishedPort::default() }];
         shop(vec![v1::Service { ports, ..service("shop/web", "running", 1, 1) }], vec![task(1, "shop/web.1", "ready")])
     };
-    let mut judge = Judge::new(goal(&[("web", 1)]));
-    assert_eq!(judge.judge(&published(0), 0), Verdict::Wait);
-    assert_eq!(judge.judge(&published(8080), 0), Verdict::Done);
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&published(0), 0), Verdict::Wait);
+    assert_eq!(assess.assess(&published(8080), 0), Verdict::Done);
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::v1::Snapshot;
 
-use super::cluster::{self, Mode};
 use super::delete::confirm;
+use super::host_programs::{self, Mode};
 use crate::args::{ClusterAdoptArgs, RecoveryArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -23,9 +23,9 @@ const LEADER_WITHIN: Duration = Duration::from_secs(3);
 
 /// Restores `file`, or without one recovers from the server's own data.
 pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs) -> Result<Exit, Failure> {
-    cluster::check(&args.host).await?;
-    let mode = cluster::mode(session, args.host.dir.as_deref());
-    let (layout, listen) = (mode.layout(), cluster::default_address(args.listen)?);
+    host_programs::check(&args.host).await?;
+    let mode = host_programs::mode(session, args.host.dir.as_deref());
+    let (layout, listen) = (mode.layout(), host_programs::default_address(args.listen)?);
     if has_quorum(&layout).await {
         return Err(Failure::refused("this cluster has a leader, and would be split in two")
             .hint("a single server is replaced with `ctl server remove` and `wherry cluster join --reset-server`")
@@ -43,8 +43,8 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
     if args.new_key {
         forget_certificate(&layout)?;
     }
-    cluster::start_both(session, &args.host, listen, &[], None).await?;
-    let (client, ctl) = (Client::connect(&layout.api_socket()).await?, cluster::local_ctl(&args.host, &layout));
+    host_programs::start_both(session, &args.host, listen, &[], None).await?;
+    let (client, ctl) = (Client::connect(&layout.api_socket()).await?, host_programs::local_ctl(&args.host, &layout));
     session
         .terminal
         .say(&format!("this is the only server now; others join with a token of `{ctl} token create server`"));

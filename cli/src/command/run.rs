@@ -1,5 +1,6 @@
 //! `ctl run`: has the cluster make a one-off service, attaches to its container, and passes the exit code on.
 
+use compose::split_command;
 use proto::id::ServiceName;
 use proto::states::TaskState;
 use proto::streams::{Action, Input, start_failure};
@@ -11,7 +12,6 @@ use crate::args::RunArgs;
 use crate::client::Client;
 use crate::console::{self, ConsoleEnd, EndSignals, ProcessOwner};
 use crate::exit::{Exit, Failure};
-use crate::manifest::split_command;
 use crate::name::ResolvedName;
 use crate::session::Session;
 

@@ -4,18 +4,14 @@
 //! Does not wait for containers or print the result. A plan builds and uploads nothing.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::Arc;
 
+use compose::{Loaded, Problem};
 use proto::id::BlobDigest;
 use proto::spec::{BlobKind, ProjectSpec};
 use proto::v1;
 
 use crate::client::{CallError, Client};
-use crate::dev::build;
-use crate::dev::home::Home;
 use crate::exit::Failure;
-use crate::manifest::{Loaded, Problem};
 use crate::session::Session;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,7 +101,25 @@ async fn build_images(
         return Err(Failure::refused(message)
             .hint("build and push it, write `image:` instead; or use a cluster made by `ctl dev`"));
     }
-    let dir = client.socket().and_then(Path::parent);
+    build_on_this_machine(session, client, loaded, purpose).await
+}
+
+#[cfg(not(target_os = "linux"))]
+async fn build_on_this_machine(_: &mut Session, _: &Client, _: &mut Loaded, _: Purpose) -> Result<(), Failure> {
+    Err(Failure::needs_linux())
+}
+
+#[cfg(target_os = "linux")]
+async fn build_on_this_machine(
+    session: &mut Session,
+    client: &Client,
+    loaded: &mut Loaded,
+    purpose: Purpose,
+) -> Result<(), Failure> {
+    use crate::dev::build;
+    use crate::dev::home::Home;
+
+    let dir = client.socket().and_then(std::path::Path::parent);
     let docker = dir.and_then(|dir| Home::new(dir.to_owned()).docker());
     let docker = docker.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned());
     let agent_dir = dir.map(|dir| dir.join("agent"));
@@ -127,7 +141,7 @@ async fn build_images(
             }
         };
         if let Some(spec) = loaded.spec.services.get_mut(&service) {
-            let container = Arc::make_mut(&mut spec.container);
+            let container = std::sync::Arc::make_mut(&mut spec.container);
             (container.image, container.image_id) = (tag.to_owned(), image_id);
         }
     }

@@ -73,7 +73,7 @@ async fn read(client: Client, project: String, events: u32, sender: mpsc::Sender
                         }
                     }
                     Ok(None) => break stream_ended(&client),
-                    Err(status) => break client.judge_stream(WATCHING, &status),
+                    Err(status) => break client.stream_error(WATCHING, &status),
                 }
             },
             Err(problem) => problem,
@@ -100,7 +100,7 @@ pub async fn until(
 ) -> Result<WaitOutcome, Failure> {
     let started = Instant::now();
     let mut watch = Watch::new(client, &goal.project, EVENTS_READ);
-    let mut judge = Judge::new(goal);
+    let mut assess = Judge::new(goal);
     let mut progress = Progress::default();
     let mut latest: Option<v1::Snapshot> = None;
     let mut ticks = interval(TICK);
@@ -116,15 +116,15 @@ pub async fn until(
             _ = ticks.tick() => {}
             _ = sleep_until(started + timeout) => {
                 let now_ms = elapsed_ms(started);
-                let lines = latest.as_ref().map(|s| judge.lines(s, now_ms)).unwrap_or_default();
+                let lines = latest.as_ref().map(|s| assess.lines(s, now_ms)).unwrap_or_default();
                 break WaitOutcome::TimedOut(lines.into_iter().filter(|line| !line.settled).collect());
             }
             _ = &mut interrupt => break WaitOutcome::Interrupted,
         }
         let Some(snapshot) = &latest else { continue };
         let now_ms = elapsed_ms(started);
-        let verdict = judge.judge(snapshot, now_ms);
-        progress.show(terminal, &judge.lines(snapshot, now_ms), now_ms);
+        let verdict = assess.assess(snapshot, now_ms);
+        progress.show(terminal, &assess.lines(snapshot, now_ms), now_ms);
         match verdict {
             Verdict::Wait => {}
             Verdict::Done => break WaitOutcome::Done(Box::new(snapshot.clone())),

@@ -24,7 +24,7 @@ pub fn root(what: &str, hint: &str) -> Result<(), Failure> {
 
 /// The host can load the network's rules. Checked before a running agent of an earlier version is stopped.
 pub fn network() -> Result<(), Failure> {
-    agent::network::kernel::check_host().map_err(Failure::refused)
+    agent_dataplane::network::kernel::check_host().map_err(Failure::refused)
 }
 
 /// Checks that Docker responds on a local unix socket.

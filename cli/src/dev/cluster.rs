@@ -97,12 +97,12 @@ fn server_config(config: &DevConfig) -> anyhow::Result<ServerConfig> {
 fn agent_config(config: &DevConfig) -> agent::Config {
     agent::Config {
         data_dir: config.agent_dir(),
-        door: agent::session::Door::Unix(config.agents_socket()),
+        server: agent::link::ServerAddress::Unix(config.agents_socket()),
         docker: config.docker.clone(),
         labels: config.labels.clone(),
         allow: allowed(config),
         advertised: Default::default(),
-        pulse: agent::watchdog::Watchdog::default(),
+        watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
     }
 }

@@ -10,4 +10,4 @@ pub mod home;
 pub mod turn;
 
 /// A dev cluster's agent starts its data plane from ctl's own file.
-pub use agent::dataplane::program as dataplane;
+pub use agent_dataplane::program as dataplane;

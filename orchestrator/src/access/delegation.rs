@@ -56,14 +56,14 @@ pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
 /// Authorizes a forwarded command again on this server, because the forwarding server's State may be stale.
 pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardError> {
     let asker = Asker { who: requester.who.clone(), from: String::new() };
-    let judged = caller(&asker, state).and_then(|caller| {
+    let authorized = caller(&asker, state).and_then(|caller| {
         rights::allow(&caller, &format!("/wherry.v1.Control/{}", requester.call))?;
         match caller.project() == requester.project.as_ref() {
             true => Ok(()),
             false => Err(Status::permission_denied(format!("the rights of {caller} have changed: call again"))),
         }
     });
-    judged.map_err(|status| ForwardError::Forbidden {
+    authorized.map_err(|status| ForwardError::Forbidden {
         is_known: status.code() != Code::Unauthenticated,
         why: status.message().to_owned(),
     })

@@ -71,7 +71,7 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let Gate { authenticator, refusals } = &self.gate;
-        let judged = CallContext::new(authenticator, refusals, &request).and_then(|context| {
+        let authorized = CallContext::new(authenticator, refusals, &request).and_then(|context| {
             match rights::allow(context.caller(), request.uri().path()) {
                 Ok(()) => Ok(Arc::new(context)),
                 // Not audited: anonymous callers could fill the Raft log, and an unknown method denies nothing.
@@ -79,7 +79,7 @@ where
                 Err(why) => Err(context.refused("", String::new(), why)),
             }
         });
-        let context = match judged {
+        let context = match authorized {
             Ok(context) => context,
             Err(status) => {
                 tracing::debug!(call = request.uri().path(), %status, "refused");

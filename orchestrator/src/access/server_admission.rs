@@ -7,14 +7,14 @@
 //!
 //! # Caveats
 //! A server that has not applied a removal yet still accepts the removed server. For calls that Raft does not validate,
-//! `raft::PeerDoor` also checks who the leader is.
+//! `raft::PeerReceiver` also checks who the leader is.
 
 use proto::id::ServerId;
 use proto::identity::Subject;
 use tonic::Status;
 
 use crate::engine::State;
-use crate::forward::not_leading;
+use crate::not_leader::not_leading;
 
 /// RPCs that Raft validates itself. `TakeLead` is excluded: it starts an election without a pre-vote, and its target
 /// has the leader's whole log, so it knows the sender.

@@ -15,7 +15,7 @@ use tower::Layer;
 
 use super::{Api, Flow};
 use crate::access::{CallContext, admit_part};
-use crate::forward::is_for_another;
+use crate::not_leader::is_for_another;
 
 /// Maximum in-flight changes per stream; further ones wait.
 const UNDER_WAY: usize = 64;

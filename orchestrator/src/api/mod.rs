@@ -126,7 +126,7 @@ impl Api {
 
     async fn read_barrier(&self) -> Result<(), Status> {
         self.raft.read_barrier().await.map_err(|error| match error {
-            ReadError::NotLeader { .. } => crate::forward::not_leading(&error),
+            ReadError::NotLeader { .. } => crate::not_leader::not_leading(&error),
             _ => Status::unavailable(error.to_string()),
         })
     }

@@ -75,7 +75,7 @@ pub(super) fn both<A, B>(a: Result<A, Status>, b: Result<B, Status>) -> Result<(
 /// The status for a proposal that failed or whose outcome is unknown.
 pub(super) fn not_proposed(error: &ProposeError) -> Status {
     if matches!(error, ProposeError::NotLeader { .. }) {
-        return crate::forward::not_leading(error);
+        return crate::not_leader::not_leading(error);
     }
     let code = match error {
         ProposeError::NotLeader { .. } | ProposeError::Stopped => Code::Unavailable,

@@ -9,9 +9,9 @@ use super::Api;
 use crate::access::CallContext;
 use crate::engine::model::RotationPhase;
 use crate::engine::{Command, State};
-use crate::forward::not_leading;
 use crate::membership::rules::View;
 use crate::membership::view;
+use crate::not_leader::not_leading;
 
 // === impl Api ===
 

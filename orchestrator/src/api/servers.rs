@@ -10,9 +10,9 @@ use tonic::Status;
 use super::{Api, changes};
 use crate::access::CallContext;
 use crate::engine::{Command, State};
-use crate::forward::not_leading;
 use crate::membership::rules::{Member, VOTERS_MAX, View};
 use crate::membership::{view, view_within};
+use crate::not_leader::not_leading;
 
 /// Several heartbeat intervals: every live follower responds within this time.
 const COUNTED_AFTER: Duration = Duration::from_millis(700);

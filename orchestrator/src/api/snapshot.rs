@@ -66,11 +66,11 @@ fn project_view(state: &State, views: &Views, project: &Project) -> v1::Project 
 }
 
 fn service_view(state: &State, service: &Service) -> v1::Service {
-    let judged = explain::service(state, service);
+    let explained = explain::service(state, service);
     let counts = explain::counts(state, service);
     v1::Service {
         key: Some((&service.key).into()),
-        state: judged.state.to_string(),
+        state: explained.state.to_string(),
         image: service.spec.container.image.clone(),
         replicas: SlotSet::of(state, service).count(),
         global: service.is_global(),
@@ -81,7 +81,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         address: service.address.map(|address| address.to_string()).unwrap_or_default(),
         networks: explain::reach::names(state, service),
         ports: published_ports(state, service),
-        reason: judged.reason,
+        reason: explained.reason,
         uid: service.uid.to_string(),
         modified: service.modified.0,
         created_at_unix_ms: service.created_at.0,
@@ -120,7 +120,7 @@ fn tasks(state: &State, wanted: &dyn Fn(&ProjectName) -> bool) -> Vec<v1::Task> 
 }
 
 fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
-    let judged = explain::task(state, task);
+    let explained = explain::task(state, task);
     v1::Task {
         id: task.id.0,
         service: Some((&task.service).into()),
@@ -138,8 +138,8 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
         .to_owned(),
         status: Some((&task.status).into()),
         addresses: task.addresses.iter().map(ToString::to_string).collect(),
-        state: judged.state.to_string(),
-        reason: judged.reason,
+        state: explained.state.to_string(),
+        reason: explained.reason,
         created_at_unix_ms: task.created_at.0,
         moving: crate::engine::moves::cause(state, service, task).is_some(),
     }
@@ -147,18 +147,18 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
 
 fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, wall: Wall) -> v1::Node {
     let id: NodeId = node.info.id;
-    let judged = explain::node::judge(state, node, wall);
+    let explained = explain::node::judge(state, node, wall);
     let reserved: Reservations = ledger.reserved(id);
     v1::Node {
         info: Some((&*node.info).into()),
-        state: judged.state.to_string(),
+        state: explained.state.to_string(),
         subnet: format!("{}/{}", node.network.subnet, node.network.prefix),
         gateway: node.network.gateway.to_string(),
         tunnel,
         conditions: Some((&node.conditions).into()),
         tasks: ledger.tasks(id),
         reserved: Some((&reserved).into()),
-        reason: judged.reason,
+        reason: explained.reason,
         labels: node.labels.clone(),
         labels_revision: node.labelled.0,
     }

@@ -187,13 +187,13 @@ fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -
     let (word, reason) = match best {
         Some(task) if is_usable(task) => return Ok(task.clone()),
         Some(task) => {
-            let judged = explain::task(state, task);
-            (judged.state.as_str(), judged.reason)
+            let explained = explain::task(state, task);
+            (explained.state.as_str(), explained.reason)
         }
         None if service.spec.replicas == 0 && !service.is_global() => ("scaled to 0", String::new()),
         None => {
-            let judged = explain::service(state, service);
-            (judged.state.as_str(), judged.reason)
+            let explained = explain::service(state, service);
+            (explained.state.as_str(), explained.reason)
         }
     };
     let name = slot.map_or(key.to_string(), |slot| format!("{key}.{slot}"));

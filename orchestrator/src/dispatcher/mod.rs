@@ -11,6 +11,7 @@ pub mod sessions;
 mod streams;
 mod task_leases;
 
+use proto::convert::WireEnum;
 use proto::endpoint::EndpointTable;
 use proto::id::{BlobDigest, NodeId, SessionId};
 use proto::revision::Revision;
@@ -218,7 +219,7 @@ impl Agents for Dispatcher {
             self.inner.note_secret(&call, note).await?;
         }
         let content = self.inner.unsealed(&digest)?;
-        Ok(Response::new(v1::FetchBlobResponse { kind: blob.kind.into(), content: content.to_vec() }))
+        Ok(Response::new(v1::FetchBlobResponse { kind: blob.kind.number(), content: content.to_vec() }))
     }
 
     async fn report_inventory(

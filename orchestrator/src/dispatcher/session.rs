@@ -46,7 +46,7 @@ type Outgoing = Pin<Box<dyn Stream<Item = Result<v1::ServerMessage, Status>> + S
 
 /// State shared by the tokio tasks of one session.
 struct Session {
-    door: Arc<Inner>,
+    dispatcher: Arc<Inner>,
     node: NodeId,
     id: SessionId,
     sender: mpsc::Sender<v1::ServerMessage>,
@@ -60,7 +60,7 @@ struct Session {
 
 /// Reads the hello, registers the node and starts the session.
 pub(super) async fn open(
-    door: Arc<Inner>,
+    dispatcher: Arc<Inner>,
     caller: &Caller,
     mut incoming: Streaming<v1::AgentMessage>,
     sender: mpsc::Sender<v1::ServerMessage>,
@@ -75,21 +75,22 @@ pub(super) async fn open(
     let knows_streams = has_feature(hello.hello.as_ref(), proto::hello::STREAMS);
     let knows_images = has_feature(hello.hello.as_ref(), proto::hello::IMAGES);
     let takes_changes = has_feature(hello.hello.as_ref(), ENDPOINT_CHANGES);
-    let key_was_dropped = door.state.borrow().version() < WIREGUARD && hello.node.iter().any(|n| n.wireguard.is_some());
-    let node = greet(&door, caller, hello).await?;
-    let (id, Line { fence, news }) = door.begin_session(node);
+    let key_was_dropped =
+        dispatcher.state.borrow().version() < WIREGUARD && hello.node.iter().any(|n| n.wireguard.is_some());
+    let node = greet(&dispatcher, caller, hello).await?;
+    let (id, Line { fence, news }) = dispatcher.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
-    door.switchboard.plug(node, id, sender.clone());
+    dispatcher.switchboard.plug(node, id, sender.clone());
     if knows_streams {
-        door.switchboard.knows_streams(node);
+        dispatcher.switchboard.knows_streams(node);
     }
     if knows_images {
-        door.switchboard.knows_images(node);
+        dispatcher.switchboard.knows_images(node);
     }
     // The receiver is gone only when this server stops.
-    let _ = door.leases.send(LeaseEvent::Heard(node));
+    let _ = dispatcher.leases.send(LeaseEvent::Heard(node));
     let session = Arc::new(Session {
-        door,
+        dispatcher,
         node,
         id,
         sender,
@@ -112,8 +113,8 @@ pub(super) async fn open(
     Ok(super::outgoing(receiver, fence))
 }
 
-async fn greet(door: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<NodeId, Status> {
-    let state = door.state.borrow().clone();
+async fn greet(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<NodeId, Status> {
+    let state = dispatcher.state.borrow().clone();
     let mine = proto::hello::hello(state.cluster(), state.epoch());
     let theirs = hello.hello.ok_or_else(|| Status::invalid_argument("hello: missing"))?;
     proto::hello::admit(&mine, &theirs).map_err(|e| Status::failed_precondition(e.to_string()))?;
@@ -127,9 +128,9 @@ async fn greet(door: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<N
     if state.node(node).is_some_and(|known| *known.info == info) {
         return Ok(node);
     }
-    match door.raft.propose(None, Command::RegisterNode { info }).await {
+    match dispatcher.raft.propose(None, Command::RegisterNode { info }).await {
         Ok(Applied { outcome: Outcome::Rejected(Rejection::NodeRemoved(node)), .. }) => {
-            Err(access::removed(&door.state.borrow(), node))
+            Err(access::removed(&dispatcher.state.borrow(), node))
         }
         Ok(Applied { outcome: Outcome::Rejected(why), .. }) => Err(Status::failed_precondition(why.to_string())),
         Ok(_) => Ok(node),
@@ -150,7 +151,7 @@ fn unavailable(error: &ProposeError) -> Status {
 
 impl Session {
     fn welcome(&self) -> v1::Welcome {
-        let state = self.door.state.borrow();
+        let state = self.dispatcher.state.borrow();
         let mut hello = proto::hello::hello(state.cluster(), state.epoch());
         hello.features.push(ENDPOINT_CHANGES.to_owned());
         v1::Welcome { hello: Some(hello), session: self.id.0, lease_ms: LEASE_MS }
@@ -168,7 +169,7 @@ impl Session {
 
     /// Sends the assignment set and the endpoint table when they change, skipping intermediate versions.
     async fn write_changes(self: Arc<Self>) {
-        let Projections { sets, mut tables, mut servers } = self.door.projections.clone();
+        let Projections { sets, mut tables, mut servers } = self.dispatcher.projections.clone();
         self.news.notify_one();
         servers.mark_changed();
         let mut version = sets.borrow().state().version();
@@ -191,7 +192,7 @@ impl Session {
                         tables.mark_changed();
                     }
                     let Some(set) = sets.of(self.node, self.id) else {
-                        if self.door.state.borrow().was_node_removed(self.node) {
+                        if self.dispatcher.state.borrow().was_node_removed(self.node) {
                             // The agent learns of the removal when it reconnects.
                             return self.fence.cancel();
                         }
@@ -213,7 +214,7 @@ impl Session {
                     sent_table = table;
                 }
                 _ = confirmations.tick(), if self.takes_changes && draining.any_waits() => {
-                    let Some(news) = draining.check(&sent_table.table, &self.door.loaded()) else { continue };
+                    let Some(news) = draining.check(&sent_table.table, &self.dispatcher.loaded()) else { continue };
                     let waits_for = news.into_iter().map(|(task, items)| (task.0, v1::StringList { items })).collect();
                     if !self.send(ToAgent::Deregistrations(v1::Deregistrations { waits_for })).await { return }
                 }
@@ -238,14 +239,14 @@ impl Session {
 
     /// Makes the agent say hello again once its WireGuard key can be stored.
     async fn end_at_upgrade(self: Arc<Self>) {
-        let mut states = self.door.state.clone();
+        let mut states = self.dispatcher.state.clone();
         self.fence.run_until_cancelled(async { states.wait_for(|s| s.version() >= WIREGUARD).await.is_ok() }).await;
         self.fence.cancel();
     }
 
     /// Sends the agent on this host a join token, once servers have TCP addresses, so that it can fail over to them.
     async fn offer_token(self: Arc<Self>) {
-        let mut states = self.door.state.clone();
+        let mut states = self.dispatcher.state.clone();
         let is_possible = states.wait_for(|s| s.version() >= NODE_REMOVAL && !super::addresses(s).is_empty());
         let servers = tokio::select! {
             () = self.fence.cancelled() => return,
@@ -255,7 +256,7 @@ impl Session {
                 Err(_) => return,
             },
         };
-        let Inner { raft, authority, clock, .. } = &*self.door;
+        let Inner { raft, authority, clock, .. } = &*self.dispatcher;
         match enrolment::offer(raft, authority, self.node, clock.wall(), servers).await {
             Ok(offer) => drop(self.send(ToAgent::JoinOffer(offer)).await),
             Err(error) => tracing::warn!(node = %self.node, %error, "no join token; the agent cannot fail over"),
@@ -269,7 +270,7 @@ impl Session {
                 next = incoming.next() => next,
             };
             let Some(Ok(v1::AgentMessage { message: Some(message) })) = next else { break };
-            if !self.door.is_current(self.node, self.id) {
+            if !self.dispatcher.is_current(self.node, self.id) {
                 break;
             }
             if let Err(problem) = self.take(message, &reports).await {
@@ -282,13 +283,13 @@ impl Session {
 
     fn end(&self) {
         self.fence.cancel();
-        self.door.switchboard.unplug(self.node, self.id);
-        if self.door.end_session(self.node, self.id) {
+        self.dispatcher.switchboard.unplug(self.node, self.id);
+        if self.dispatcher.end_session(self.node, self.id) {
             tracing::info!(node = %self.node, session = self.id.0, "agent disconnected");
-            self.door.loaded().remove(&self.node);
+            self.dispatcher.loaded().remove(&self.node);
             // The grace is for an agent that restarts; a revoked one will not be back.
-            if !self.door.state.borrow().is_node_revoked(self.node) {
-                let _ = self.door.leases.send(LeaseEvent::Closed(self.node));
+            if !self.dispatcher.state.borrow().is_node_revoked(self.node) {
+                let _ = self.dispatcher.leases.send(LeaseEvent::Closed(self.node));
             }
         }
     }
@@ -298,10 +299,10 @@ impl Session {
         let report = match message {
             FromAgent::Hello(_) => return Err("a second hello"),
             FromAgent::Heartbeat(beat) => {
-                let _ = self.door.leases.send(LeaseEvent::Heard(self.node));
+                let _ = self.dispatcher.leases.send(LeaseEvent::Heard(self.node));
                 let has = (Revision(beat.assignment_revision), Revision(beat.endpoint_revision));
                 if !self.takes_changes {
-                    self.door.loaded().insert(self.node, has.1);
+                    self.dispatcher.loaded().insert(self.node, has.1);
                 }
                 if self.delivery().beat(has.0, has.1) {
                     tracing::warn!(node = %self.node, "the agent missed an assignment or endpoint update; resending");
@@ -311,11 +312,11 @@ impl Session {
                 return Ok(());
             }
             FromAgent::LoadedEndpoints(revision) => {
-                self.door.loaded().insert(self.node, Revision(revision));
+                self.dispatcher.loaded().insert(self.node, Revision(revision));
                 return Ok(());
             }
             FromAgent::Images(answers) => {
-                self.door.switchboard.answer_images(self.node, answers);
+                self.dispatcher.switchboard.answer_images(self.node, answers);
                 return Ok(());
             }
             // Renewals must not fill the queue while the disk is slow.
@@ -336,7 +337,7 @@ impl Session {
                 Report::Conditions(conditions) => self.take_conditions(conditions).await,
                 Report::Fingerprint(info) => self.take_fingerprint(info).await,
                 Report::Leases(asked) => {
-                    if let Some(leases) = super::task_leases::renew(&self.door.raft, self.node, asked).await {
+                    if let Some(leases) = super::task_leases::renew(&self.dispatcher.raft, self.node, asked).await {
                         self.send(ToAgent::Leases(leases)).await;
                     }
                     Ok(())
@@ -352,7 +353,7 @@ impl Session {
 
     async fn take_conditions(&self, conditions: v1::NodeConditions) -> Result<(), String> {
         let mut conditions = NodeConditions::try_from(conditions).map_err(|e| e.to_string())?;
-        if self.door.state.borrow().version() < NETWORK_CONDITIONS {
+        if self.dispatcher.state.borrow().version() < NETWORK_CONDITIONS {
             conditions.disk_problem.clear();
             conditions.certificate_problem.clear();
             conditions.gateway_problem.clear();
@@ -374,7 +375,7 @@ impl Session {
             let status: TaskStatus = required("status", report.status).map_err(|e| e.to_string())?;
             reports.push((TaskId(report.task), status));
         }
-        let version = self.door.state.borrow().version();
+        let version = self.dispatcher.state.borrow().version();
         if self.propose(Command::report_statuses(self.node, reports, version)).await {
             self.send(ToAgent::Acknowledged(v1::Acknowledged { number: batch.number })).await;
         }
@@ -386,13 +387,13 @@ impl Session {
         if info.id != self.node {
             return Err(format!("the agent sent the fingerprint of another node, {}", info.id));
         }
-        let info = storable(info, &self.door.state.borrow());
+        let info = storable(info, &self.dispatcher.state.borrow());
         let logged = self.propose(Command::RegisterNode { info }).await;
         logged.then_some(()).ok_or_else(|| "cannot commit the node's fingerprint".to_owned())
     }
 
     async fn propose(&self, command: Command) -> bool {
-        match self.door.raft.propose(None, command).await {
+        match self.dispatcher.raft.propose(None, command).await {
             Ok(_) => true,
             Err(error) => {
                 tracing::warn!(node = %self.node, %error, "cannot commit the agent's report");

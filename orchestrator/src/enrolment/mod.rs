@@ -153,7 +153,7 @@ impl Enrolment for EnrolmentService {
             Ok(Applied { outcome: Outcome::Enrolled { subject, .. }, .. }) => subject,
             Ok(Applied { outcome: Outcome::Rejected(rejection), .. }) => return Err(refused(&rejection)),
             Ok(Applied { outcome, .. }) => return Err(crate::errors::unexpected(&outcome)),
-            Err(error @ ProposeError::NotLeader { .. }) => return Err(crate::forward::not_leading(&error)),
+            Err(error @ ProposeError::NotLeader { .. }) => return Err(crate::not_leader::not_leading(&error)),
             Err(error) => return Err(Status::unavailable(error.to_string())),
         };
         tracing::info!(%subject, token = format!("{:016x}", request.token), "joined");

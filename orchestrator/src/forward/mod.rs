@@ -8,7 +8,6 @@
 //! Never decodes messages. Runs after `access::Gate`, so calls are already authorized. A call may wait here for a
 //! leader; if this server is elected, the call is authorized again against its up-to-date State.
 
-mod refusal;
 mod relay;
 
 use std::pin::Pin;
@@ -25,9 +24,8 @@ use tower::{Layer, Service};
 
 use crate::access::rights::{CallRoute, route};
 use crate::access::{CallContext, RevocableBody};
+use crate::not_leader::is_not_leading;
 use crate::raft::{Leadership, Peers, RaftTerm};
-use refusal::is_not_leading;
-pub use refusal::{is_for_another, not_leading};
 
 /// How long a call waits for a reachable leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(8);
@@ -327,12 +325,12 @@ mod tests {
                     std::future::ready(Ok::<_, Infallible>(Response::new(Body::empty())))
                 });
                 let gate = Gate::remote(state, clock.clone(), Refusals::new().0, None);
-                let mut door = gate.layer(Forward::new(leadership, Arc::default()).layer(inner));
+                let mut service = gate.layer(Forward::new(leadership, Arc::default()).layer(inner));
                 let mut request = Request::new(Body::empty());
                 *request.uri_mut() = path.parse().expect("a path");
                 let (address, certificate) = (([192, 0, 2, 7], 40_001).into(), Some(certificate.clone()));
                 request.extensions_mut().insert(Arc::new(TlsPeer::new(address, certificate)));
-                let answer = tokio::spawn(door.call(request));
+                let answer = tokio::spawn(service.call(request));
                 tokio::time::sleep(LEADER_WITHIN / 2).await;
                 states.send_replace(later);
                 leads.send_replace(Leadership::Leading(RaftTerm::begin(1, Time(0), &*clock)));

@@ -126,7 +126,7 @@ impl Conn {
 
     fn note_heard(&mut self) {
         let Some(noted) = &mut self.noted else { return };
-        if noted.elapsed() >= self.slot.table.limits().stranger_idle / HEARD_PART {
+        if noted.elapsed() >= self.slot.table.limits().unauthenticated_idle / HEARD_PART {
             *noted = Instant::now();
             self.slot.table.heard(self.slot.ticket);
         }

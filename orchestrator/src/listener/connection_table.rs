@@ -82,7 +82,7 @@ impl ConnectionTable {
         match &greeted {
             Admitted::Stays(evicted) => {
                 state.counts.known += u64::from(is_known);
-                state.counts.strangers += u64::from(!is_known);
+                state.counts.unauthenticated += u64::from(!is_known);
                 if let Some(Evicted { limit, .. }) = evicted {
                     state.refused(*limit);
                 }

@@ -18,7 +18,7 @@ pub struct Counts {
     /// Handshakes completed with a certificate.
     pub known: u64,
     /// Handshakes completed without a certificate.
-    pub strangers: u64,
+    pub unauthenticated: u64,
     /// Connections closed because of a limit: the new one, or an older one that made room for it.
     pub refused: BTreeMap<Limit, u64>,
     /// Handshakes that ended by an error of the peer, of its certificate, or by a reset.
@@ -93,7 +93,7 @@ mod tests {
         let mut said = Vec::new();
         for second in 0..=20 {
             counts.handshakes_late += 100;
-            *counts.refused.entry(Limit::Strangers).or_default() += 1;
+            *counts.refused.entry(Limit::Unauthenticated).or_default() += 1;
             said.extend(words.due(&counts, Duration::from_secs(second)));
         }
         assert_eq!(

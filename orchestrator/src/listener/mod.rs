@@ -11,14 +11,14 @@
 //! # Guarantees
 //!
 //! - Handshakes are limited in duration and number, in total and per address. Authenticated peers have a reserve.
-//! - Strangers (no certificate, and no token yet) are limited in total and per address, and closed when idle.
+//! - Unauthenticated clients (no certificate) are limited in total and per address, and closed when idle.
 //! - Each new socket uses the current TLS configuration, so certificates rotate without a restart. TLS 1.3 only.
 //! - When file descriptors run out, pending handshakes and idle anonymous peers are closed, and accepting continues.
 //!
 //! # Caveats
 //!
 //! A resumed TLS session reuses the earlier certificate check; set `send_tls13_tickets = 0` to verify every connection.
-//! A server that keeps anonymous clients waiting must ping them more often than [`limits::STRANGER_IDLE_MS`].
+//! A server that keeps anonymous clients waiting must ping them more often than [`limits::UNAUTHENTICATED_IDLE_MS`].
 
 mod accept;
 mod budget;

@@ -79,15 +79,15 @@ impl Leaf {
 }
 
 /// A listener whose server sends back what it gets, and first who it takes the peer for.
-struct Door {
+struct TestListener {
     address: SocketAddr,
     meter: ListenerMeter,
     stop: CancellationToken,
     tls: watch::Sender<Arc<ServerConfig>>,
 }
 
-impl Door {
-    fn open(ca: &Ca, limits: Limits) -> Door {
+impl TestListener {
+    fn open(ca: &Ca, limits: Limits) -> TestListener {
         let (tls, receiver) = watch::channel(ca.server());
         let stop = CancellationToken::new();
         let listener = listen(([127, 0, 0, 1], 0).into(), receiver, limits, stop.clone()).expect("a free port");
@@ -99,7 +99,7 @@ impl Door {
                 tokio::spawn(echo(conn.expect("the stream has no errors")));
             }
         });
-        Door { address, meter, stop, tls }
+        TestListener { address, meter, stop, tls }
     }
 
     /// A finished handshake, and what the server says of us.
@@ -120,7 +120,7 @@ impl Door {
     }
 }
 
-impl Drop for Door {
+impl Drop for TestListener {
     fn drop(&mut self) {
         self.stop.cancel();
     }
@@ -160,15 +160,15 @@ fn sockets_of(address: SocketAddr) -> usize {
 async fn a_peer_with_a_certificate_is_served_beside_a_flood() {
     let ca = Ca::new();
     let limits = Limits::default();
-    let door = Door::open(&ca, limits);
+    let under_test = TestListener::open(&ca, limits);
     let leaf = ca.leaf(ExtendedKeyUsagePurpose::ClientAuth);
     let known = ca.client(Some(&leaf));
-    let (mut before, word) = door.enter(&known).await.expect("served before the flood");
+    let (mut before, word) = under_test.enter(&known).await.expect("served before the flood");
     assert_eq!(word, b'k');
 
     let mut flood = Vec::new();
     for number in 0..500 {
-        let mut tcp = TcpStream::connect(door.address).await.expect("accepted by the kernel");
+        let mut tcp = TcpStream::connect(under_test.address).await.expect("accepted by the kernel");
         if number % 2 == 0 {
             // The beginning of a record that never comes.
             let _ = tcp.write_all(&[22, 3, 1]).await;
@@ -177,30 +177,31 @@ async fn a_peer_with_a_certificate_is_served_beside_a_flood() {
     }
     let mut idle = Vec::new();
     for _ in 0..100 {
-        idle.extend(door.enter(&ca.client(None)).await);
+        idle.extend(under_test.enter(&ca.client(None)).await);
     }
     for _ in 0..200 {
-        let tcp = TcpStream::connect(door.address).await.expect("accepted by the kernel");
+        let tcp = TcpStream::connect(under_test.address).await.expect("accepted by the kernel");
         tcp.set_zero_linger().expect("a socket");
     }
-    let counts = door.meter.counts();
+    let counts = under_test.meter.counts();
     let share = limits.handshakes_per_address;
     assert!(counts.refused[&Limit::HandshakesPerAddress] >= 500 - share as u64, "{counts:?}");
-    assert!(counts.refused[&Limit::StrangersPerAddress] >= 36, "{counts:?}");
-    assert!(door.meter.open().strangers <= limits.strangers_per_address);
+    assert!(counts.refused[&Limit::UnauthenticatedPerAddress] >= 36, "{counts:?}");
+    assert!(under_test.meter.open().unauthenticated <= limits.unauthenticated_per_address);
 
     round_trip(&mut before).await.expect("still served");
     for _ in 0..20 {
-        let (mut stream, word) = door.enter(&known).await.expect("let in during the flood");
+        let (mut stream, word) = under_test.enter(&known).await.expect("let in during the flood");
         assert_eq!(word, b'k');
         round_trip(&mut stream).await.expect("served during the flood");
     }
     drop(idle);
-    door.until("handshakes end at their deadline", |counts, open| {
-        counts.handshakes_late > 0 && open.handshakes == 0 && open.strangers == 0
-    })
-    .await;
-    assert_eq!(sockets_of(door.address), 1, "only that of the peer with the certificate");
+    under_test
+        .until("handshakes end at their deadline", |counts, open| {
+            counts.handshakes_late > 0 && open.handshakes == 0 && open.unauthenticated == 0
+        })
+        .await;
+    assert_eq!(sockets_of(under_test.address), 1, "only that of the peer with the certificate");
     assert_eq!(flood.len(), 500, "the flood held on to the last");
     round_trip(&mut before).await.expect("served to the end");
 }
@@ -208,12 +209,12 @@ async fn a_peer_with_a_certificate_is_served_beside_a_flood() {
 #[tokio::test]
 async fn a_silent_stranger_is_closed_and_a_speaking_one_is_not() {
     let ca = Ca::new();
-    let limits = Limits { stranger_idle: Duration::from_secs(4), ..Limits::default() };
-    let door = Door::open(&ca, limits);
+    let limits = Limits { unauthenticated_idle: Duration::from_secs(4), ..Limits::default() };
+    let under_test = TestListener::open(&ca, limits);
     let leaf = ca.leaf(ExtendedKeyUsagePurpose::ClientAuth);
-    let (mut known, _) = door.enter(&ca.client(Some(&leaf))).await.expect("let in");
-    let (mut speaking, word) = door.enter(&ca.client(None)).await.expect("let in");
-    let (mut silent, _) = door.enter(&ca.client(None)).await.expect("let in");
+    let (mut known, _) = under_test.enter(&ca.client(Some(&leaf))).await.expect("let in");
+    let (mut speaking, word) = under_test.enter(&ca.client(None)).await.expect("let in");
+    let (mut silent, _) = under_test.enter(&ca.client(None)).await.expect("let in");
     assert_eq!(word, b's');
     let mut byte = [0];
     let closed = loop {
@@ -223,66 +224,66 @@ async fn a_silent_stranger_is_closed_and_a_speaking_one_is_not() {
         }
     };
     assert!(closed.is_err(), "reset, not left half open: {closed:?}");
-    let counts = door.meter.counts();
-    assert_eq!((counts.idle_closed, counts.strangers, counts.known), (1, 2, 1));
+    let counts = under_test.meter.counts();
+    assert_eq!((counts.idle_closed, counts.unauthenticated, counts.known), (1, 2, 1));
     round_trip(&mut speaking).await.expect("who speaks stays");
     round_trip(&mut known).await.expect("who is known may be silent");
     drop((speaking, known));
-    door.until("those who left are forgotten", |_, open| open == Open::default()).await;
+    under_test.until("those who left are forgotten", |_, open| open == Open::default()).await;
 }
 
 #[tokio::test]
 async fn a_refused_certificate_is_told_why() {
     let (ca, other) = (Ca::new(), Ca::new());
-    let door = Door::open(&ca, Limits::default());
+    let under_test = TestListener::open(&ca, Limits::default());
     let foreign = other.leaf(ExtendedKeyUsagePurpose::ClientAuth);
     for attempt in 1..=20 {
-        let error = door.enter(&ca.client(Some(&foreign))).await.expect_err("a foreign certificate");
+        let error = under_test.enter(&ca.client(Some(&foreign))).await.expect_err("a foreign certificate");
         assert!(error.to_string().contains("UnknownCA") || error.to_string().contains("DecryptError"), "{error}");
-        door.until("counted", |counts, _| counts.handshakes_failed == attempt).await;
+        under_test.until("counted", |counts, _| counts.handshakes_failed == attempt).await;
     }
-    door.until("freed", |_, open| open == Open::default()).await;
+    under_test.until("freed", |_, open| open == Open::default()).await;
 }
 
 #[tokio::test]
 async fn a_new_configuration_is_used_without_a_restart() {
     let (old, new) = (Ca::new(), Ca::new());
-    let door = Door::open(&old, Limits::default());
-    let (mut before, _) = door.enter(&old.client(None)).await.expect("the old one");
-    door.tls.send_replace(new.server());
-    door.enter(&old.client(None)).await.expect_err("the old one is not shown any more");
-    door.enter(&new.client(None)).await.expect("the new one");
+    let under_test = TestListener::open(&old, Limits::default());
+    let (mut before, _) = under_test.enter(&old.client(None)).await.expect("the old one");
+    under_test.tls.send_replace(new.server());
+    under_test.enter(&old.client(None)).await.expect_err("the old one is not shown any more");
+    under_test.enter(&new.client(None)).await.expect("the new one");
     round_trip(&mut before).await.expect("what was open stays");
 }
 
 #[tokio::test]
 async fn what_is_not_tls_is_turned_away() {
     let ca = Ca::new();
-    let door = Door::open(&ca, Limits::default());
+    let under_test = TestListener::open(&ca, Limits::default());
     for words in
         [&b"GET / HTTP/1.1\r\n\r\n"[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &[0; 4_096], &[22, 3, 3, 255, 255]]
     {
-        let mut tcp = TcpStream::connect(door.address).await.expect("accepted");
+        let mut tcp = TcpStream::connect(under_test.address).await.expect("accepted");
         tcp.write_all(words).await.expect("sent");
         let _ = tcp.shutdown().await;
         let mut rest = Vec::new();
         let _ = tcp.read_to_end(&mut rest).await;
         assert!(rest.len() < 16, "an alert at most: {rest:?}");
     }
-    door.until("all failed", |counts, open| counts.handshakes_failed == 4 && open == Open::default()).await;
+    under_test.until("all failed", |counts, open| counts.handshakes_failed == 4 && open == Open::default()).await;
 }
 
 #[tokio::test]
 async fn it_ends_when_told_and_lets_open_connections_be() {
     let ca = Ca::new();
-    let door = Door::open(&ca, Limits::default());
-    let (mut stream, _) = door.enter(&ca.client(None)).await.expect("let in");
-    let _stalled = TcpStream::connect(door.address).await.expect("accepted");
-    door.until("a handshake is under way", |_, open| open.handshakes == 1).await;
-    door.stop.cancel();
-    door.until("it is ended", |_, open| open.handshakes == 0).await;
+    let under_test = TestListener::open(&ca, Limits::default());
+    let (mut stream, _) = under_test.enter(&ca.client(None)).await.expect("let in");
+    let _stalled = TcpStream::connect(under_test.address).await.expect("accepted");
+    under_test.until("a handshake is under way", |_, open| open.handshakes == 1).await;
+    under_test.stop.cancel();
+    under_test.until("it is ended", |_, open| open.handshakes == 0).await;
     let end = tokio::time::Instant::now() + PATIENCE;
-    while TcpStream::connect(door.address).await.is_ok() {
+    while TcpStream::connect(under_test.address).await.is_ok() {
         assert!(tokio::time::Instant::now() < end, "it listens on");
     }
     round_trip(&mut stream).await.expect("what was open stays");

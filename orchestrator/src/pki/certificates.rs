@@ -230,13 +230,16 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use tokio::time::timeout;
 
-    impl Clock for AtomicU64 {
+    #[derive(Debug)]
+    struct WallClock(AtomicU64);
+
+    impl Clock for WallClock {
         fn monotonic_ms(&self) -> u64 {
             0
         }
 
         fn wall(&self) -> Wall {
-            Wall(self.load(Ordering::Relaxed))
+            Wall(self.0.load(Ordering::Relaxed))
         }
     }
 
@@ -244,10 +247,10 @@ mod tests {
     async fn a_renewal_is_due_after_a_suspend_and_after_the_clock_is_set_back() {
         const DAY_MS: u64 = 86_400_000;
         for day in [116, 99] {
-            let clock = AtomicU64::new(100 * DAY_MS);
+            let clock = WallClock(AtomicU64::new(100 * DAY_MS));
             let mut due = std::pin::pin!(sleep_by_wall_clock(&clock, Duration::from_millis(15 * DAY_MS)));
             assert!(timeout(2 * CLOCK_CHECK, &mut due).await.is_err());
-            clock.store(day * DAY_MS, Ordering::Relaxed);
+            clock.0.store(day * DAY_MS, Ordering::Relaxed);
             assert!(timeout(2 * CLOCK_CHECK, due).await.is_ok(), "on day {day}");
         }
     }

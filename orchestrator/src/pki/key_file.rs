@@ -11,7 +11,7 @@ use std::sync::Arc;
 use zeroize::{Zeroize, Zeroizing};
 
 use super::seal::{KEY_BYTES, SealError, SealingKey, hex};
-use crate::disk;
+use crate::raft::disk;
 
 /// Enough for the current key, its successor, and retired keys not yet deleted.
 pub(super) const KEYS_MAX: usize = 4;

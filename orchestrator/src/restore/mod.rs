@@ -11,10 +11,10 @@ use clap::{Args, Subcommand};
 use proto::id::{ClusterId, ServerId};
 use proto::ranges::{Cidr, Ranges};
 
-use crate::disk;
 use crate::engine::model::{Asker, RecoveryStep};
 use crate::engine::{Command, Outcome, Stamped, State, apply};
 use crate::pki::sealer::Sealer;
+use crate::raft::disk;
 use crate::raft::{Clock, OfflineLog, SystemClock};
 
 #[derive(Debug, Subcommand)]

@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-use crate::disk;
 use crate::pki::key_file::keep_given;
 use crate::pki::seal::SealError;
 use crate::raft::PeerIdentity;
+use crate::raft::disk;
 
 /// File with the credentials received on joining.
 const IDENTITY: &str = "identity";

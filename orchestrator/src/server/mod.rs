@@ -1,5 +1,6 @@
 //! Composition root: creates and connects all the server's components, and stops them in order.
 
+use futures_util::future::BoxFuture;
 use proto::id::{ClusterId, ServerId};
 use proto::ranges::{self, Cidr, RANGE_PREFIX_DEFAULT};
 use std::net::{IpAddr, SocketAddr};
@@ -31,15 +32,15 @@ use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, OfflineLog, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions};
 use crate::rotation;
-use crate::servers::{self, ServersDoor};
+use crate::servers::{self, ServersService};
 use crate::switchboard::Switchboard;
 use joining::Joined;
 
 /// Longest wait for leadership at the start of a one-server cluster, in seconds.
 const LEAD_WITHIN_S: u64 = 30;
 
-mod doors;
 mod joining;
+mod listeners;
 
 pub use joining::{Join, JoinError};
 
@@ -134,8 +135,12 @@ pub struct RunningServer {
 }
 
 /// Starts Raft, the background tasks and the listeners. On return the server accepts calls, but may still be catching
-/// up with the leader.
-pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
+/// up with the leader. The future is boxed so that its code is compiled here, and not again in each crate that awaits it.
+pub fn start(config: ServerConfig) -> BoxFuture<'static, Result<RunningServer, ServerError>> {
+    Box::pin(assemble(config))
+}
+
+async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     make_dir(&config.data_dir)?;
     if OfflineLog::is_interrupted(&config.data_dir) {
         return Err(ServerError::Restoring);
@@ -146,7 +151,7 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let is_new = !config.data_dir.join("server-id").exists();
     let joined = joined(&config, is_new).await?;
     let sealer = Arc::new(Sealer::open(&config.seal_key, is_new && joined.is_none())?);
-    let broken = access::rights::mismatches(&doors::SCHEMAS);
+    let broken = access::rights::mismatches(&listeners::SCHEMAS);
     if !broken.is_empty() {
         return Err(ServerError::Rights(broken.join(", ")));
     }
@@ -184,19 +189,19 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
                 raft: raft.clone(),
                 clock: clock.clone(),
                 life: tcp.life,
-                hosts: doors::hosts(tcp),
+                hosts: listeners::hosts(tcp),
                 peers: peers.clone(),
             };
             let tls = own.tls(given, stop.clone()).await?;
-            Some(doors::Ports::open(tcp, &tls, &stop)?)
+            Some(listeners::Ports::open(tcp, &tls, &stop)?)
         }
     };
-    let reached = ports.as_ref().map(doors::Ports::advertised).unwrap_or_default();
+    let reached = ports.as_ref().map(listeners::Ports::advertised).unwrap_or_default();
     let place = ServerSelf { dev: config.dev, reached: reached.clone() };
     let (stuck, trouble) = rotation::trouble();
     let forward = Forward::new(raft.leadership(), peers.clone());
     let agreement = servers::Agreement::default();
-    let rooms = doors::Rooms {
+    let services = listeners::Services {
         api: Api::new(
             raft.clone(),
             place,
@@ -218,14 +223,14 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
             authority.clone(),
             clock.clone(),
         ),
-        servers: ServersDoor::new(raft.clone(), sealer.clone(), agreement.clone()),
+        servers: ServersService::new(raft.clone(), sealer.clone(), agreement.clone()),
         forward,
     };
     let store = CertificateStore {
         raft: raft.clone(),
         sealer: sealer.clone(),
         clock: clock.clone(),
-        dispatcher: rooms.dispatcher.clone(),
+        dispatcher: services.dispatcher.clone(),
         data_dir: config.data_dir.clone(),
     };
     let (refusals, noted) = Refusals::new();
@@ -249,14 +254,14 @@ pub async fn start(config: ServerConfig) -> Result<RunningServer, ServerError> {
             sealer.held(),
             stop.clone(),
         )),
-        tokio::spawn(doors::local_api(rooms.clone(), local.clone(), api_listener, stop.clone())),
-        tokio::spawn(doors::local_agents(rooms.clone(), local, agents_listener, stop.clone())),
+        tokio::spawn(listeners::local_api(services.clone(), local.clone(), api_listener, stop.clone())),
+        tokio::spawn(listeners::local_agents(services.clone(), local, agents_listener, stop.clone())),
     ];
-    let opened = ports.as_ref().map(doors::Ports::opened);
+    let opened = ports.as_ref().map(listeners::Ports::opened);
     if let (Some(ports), Some(tcp)) = (ports, &config.tcp) {
         let gate = Gate::remote(raft.state(), clock.clone(), refusals, joins);
-        let desk = EnrolmentService::new(raft.clone(), authority, sealer, clock, tcp.life);
-        tasks.extend(ports.serve(rooms, &desk, &gate, &stop).await);
+        let enrolment = EnrolmentService::new(raft.clone(), authority, sealer, clock, tcp.life);
+        tasks.extend(ports.serve(services, &enrolment, &gate, &stop).await);
     }
     Ok(RunningServer { raft, stop, tasks, sockets: [config.api_socket, config.agents_socket], ports: opened })
 }

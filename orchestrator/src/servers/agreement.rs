@@ -14,8 +14,8 @@ use proto::v1::StateHashes;
 use proto::v1::servers_client::ServersClient;
 use tokio_util::sync::CancellationToken;
 
-use crate::disk;
 use crate::engine::{Command, STATE_VERSION, State};
+use crate::raft::disk;
 use crate::raft::{Checkpoints, Peer, Peers, RaftHandle};
 
 const EVERY: Duration = Duration::from_secs(3);

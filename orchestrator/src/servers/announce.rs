@@ -52,7 +52,7 @@ pub(super) async fn take(
     match raft.propose(None, Command::PutServer { info }).await {
         Ok(Applied { outcome: Outcome::Rejected(why), .. }) => Err(Status::failed_precondition(why.to_string())),
         Ok(_) => Ok(v1::AnnounceResponse {}),
-        Err(error @ ProposeError::NotLeader { .. }) => Err(crate::forward::not_leading(&error)),
+        Err(error @ ProposeError::NotLeader { .. }) => Err(crate::not_leader::not_leading(&error)),
         Err(error) => Err(Status::unavailable(error.to_string())),
     }
 }

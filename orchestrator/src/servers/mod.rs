@@ -13,25 +13,25 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{CallContext, Caller, may_still};
 use crate::pki::sealer::Sealer;
-use crate::raft::{PeerDoor, PeerError, RaftHandle};
+use crate::raft::{PeerError, PeerReceiver, RaftHandle};
 
 pub use agreement::{Agreement, FENCED, fenced};
 pub use announce::announce;
 
 #[derive(Debug, Clone)]
-pub struct ServersDoor {
+pub struct ServersService {
     raft: RaftHandle,
-    door: PeerDoor,
+    receiver: PeerReceiver,
     agreement: Agreement,
     sealer: Arc<Sealer>,
 }
 
 // === impl ServersDoor ===
 
-impl ServersDoor {
-    pub fn new(raft: RaftHandle, sealer: Arc<Sealer>, agreement: Agreement) -> ServersDoor {
-        let door = raft.door();
-        ServersDoor { raft, door, agreement, sealer }
+impl ServersService {
+    pub fn new(raft: RaftHandle, sealer: Arc<Sealer>, agreement: Agreement) -> ServersService {
+        let receiver = raft.receiver();
+        ServersService { raft, receiver, agreement, sealer }
     }
 }
 
@@ -45,36 +45,36 @@ fn refused(error: &PeerError) -> Status {
 }
 
 #[tonic::async_trait]
-impl Servers for ServersDoor {
+impl Servers for ServersService {
     async fn append(&self, request: Request<v1::PeerMessage>) -> Result<Response<v1::PeerMessage>, Status> {
-        self.door.take_append(request.get_ref()).await.map(Response::new).map_err(|e| refused(&e))
+        self.receiver.take_append(request.get_ref()).await.map(Response::new).map_err(|e| refused(&e))
     }
 
     async fn vote(&self, request: Request<v1::PeerMessage>) -> Result<Response<v1::PeerMessage>, Status> {
-        self.door.take_vote(request.get_ref()).await.map(Response::new).map_err(|e| refused(&e))
+        self.receiver.take_vote(request.get_ref()).await.map(Response::new).map_err(|e| refused(&e))
     }
 
     async fn install_snapshot(
         &self,
         request: Request<Streaming<v1::SnapshotPart>>,
     ) -> Result<Response<v1::PeerMessage>, Status> {
-        self.door.take_snapshot(request.into_inner()).await.map(Response::new).map_err(|e| refused(&e))
+        self.receiver.take_snapshot(request.into_inner()).await.map(Response::new).map_err(|e| refused(&e))
     }
 
     async fn canvass(&self, request: Request<v1::PeerMessage>) -> Result<Response<v1::CanvassResponse>, Status> {
-        let would_vote = self.door.take_canvass(request.get_ref()).await.map_err(|e| refused(&e))?;
+        let would_vote = self.receiver.take_canvass(request.get_ref()).await.map_err(|e| refused(&e))?;
         Ok(Response::new(v1::CanvassResponse { would_vote }))
     }
 
     async fn take_lead(&self, request: Request<v1::TakeLeadRequest>) -> Result<Response<v1::TakeLeadResponse>, Status> {
-        if ServerId(request.get_ref().server) != self.door.id() {
+        if ServerId(request.get_ref().server) != self.receiver.id() {
             return Err(Status::failed_precondition("the leadership transfer is meant for another server"));
         }
         let call = CallContext::of(request.extensions())?;
         let Caller::Server(from) = call.caller() else {
             return Err(Status::internal("the call was not authenticated; this is a bug in the server"));
         };
-        self.door.take_lead(*from).await.map_err(|e| Status::unavailable(e.to_string()))?;
+        self.receiver.take_lead(*from).await.map_err(|e| Status::unavailable(e.to_string()))?;
         Ok(Response::new(v1::TakeLeadResponse {}))
     }
 

@@ -5,12 +5,14 @@
 mod middleware;
 pub mod rule;
 mod settings;
+mod values;
 
 use serde::{Deserialize, Serialize};
 
 pub use middleware::*;
 use rule::Rule;
 pub use settings::*;
+pub use values::*;
 
 pub const ROUTES_PER_SERVICE_MAX: usize = 100;
 pub const MIDDLEWARES_MAX: usize = 32;

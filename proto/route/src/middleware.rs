@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use http::{HeaderName, HeaderValue, Uri};
-use ipnet::IpNet;
-use regex_lite::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
+
+use crate::values::{address_ranges, regex};
 
 /// A higher cost would let anybody occupy a core for seconds with one wrong password.
 const BCRYPT_COST_MAX: u32 = 14;
@@ -207,23 +207,4 @@ pub fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), Stri
     let parsed = name.parse().ok().filter(|name: &HeaderName| !FRAMING.contains(&name.as_str()));
     let parsed = parsed.ok_or_else(|| format!("`{name}` is not a header that a route can set"))?;
     Ok((parsed, value.parse().map_err(|_| format!("the value for `{name}` holds a control character"))?))
-}
-
-/// Matches in linear time.
-pub fn regex(pattern: &str) -> Result<Regex, String> {
-    let built = RegexBuilder::new(pattern).size_limit(64 << 10).build();
-    built.map_err(|error| format!("`{pattern}` is not a valid regular expression: {error}"))
-}
-
-pub fn address_ranges(texts: &[String]) -> Result<Vec<IpNet>, String> {
-    let range = |text: &String| {
-        let parsed = text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
-        parsed.ok_or_else(|| format!("`{text}` is not an address or a range such as 10.0.0.0/8"))
-    };
-    texts.iter().map(range).collect()
-}
-
-/// The items of `a, b`.
-pub fn comma_list(text: &str) -> Vec<String> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }

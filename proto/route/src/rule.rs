@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, Method};
 use ipnet::IpNet;
 use regex_lite::Regex;
 
-use crate::middleware::{address_ranges, regex};
+use crate::values::{address_ranges, regex};
 
 const BYTES_MAX: usize = 8_192;
 const DEPTH_MAX: usize = 16;

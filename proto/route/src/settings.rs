@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::Uri;
 use serde::{Deserialize, Serialize};
 
-use crate::middleware::{address_ranges, comma_list};
+use crate::values::{address_ranges, comma_list};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// No browser trusts its certificates.

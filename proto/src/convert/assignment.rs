@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{
-    ConvertError, enumerated, hex_id, list_from, list_to, map_from, map_to, parsed, parsed_list, required, texts,
+    ConvertError, WireEnum, collect_all, enumerated, hex_id, list_from, list_to, map_from, map_to, parsed, parsed_list,
+    required, texts,
 };
 use crate::assignment::{Assignment, AssignmentSet, Desired, Forward, NodeNetwork, Verdict};
 use crate::id::{SessionId, Slot, TaskId};
@@ -30,7 +31,7 @@ impl From<&AssignmentSet> for v1::AssignmentSet {
             network: Some((&s.network).into()),
             tasks: s.tasks.values().map(v1::Assignment::from).collect(),
             forwards: list_to(&s.forwards),
-            verdicts: s.verdicts.iter().map(|(id, verdict)| (id.clone(), (*verdict).into())).collect(),
+            verdicts: s.verdicts.iter().map(|(id, verdict)| (id.clone(), verdict.number())).collect(),
             remove_volumes: s.remove_volumes.clone(),
         }
     }
@@ -55,10 +56,14 @@ impl TryFrom<v1::AssignmentSet> for AssignmentSet {
             network: required("network", w.network)?,
             tasks,
             forwards: list_from("forwards", w.forwards)?,
-            verdicts: map_from("verdicts", w.verdicts)?,
+            verdicts: collect_all(w.verdicts.into_iter().map(verdict))?,
             remove_volumes: w.remove_volumes,
         })
     }
+}
+
+fn verdict((container, number): (String, i32)) -> Result<(String, Verdict), ConvertError> {
+    enumerated(&format!("verdicts.{container}"), number).map(|verdict| (container, verdict))
 }
 
 impl From<&NodeNetwork> for v1::NodeNetwork {
@@ -87,7 +92,7 @@ impl From<&Assignment> for v1::Assignment {
             service: Some((&a.service).into()),
             slot: a.slot.0,
             generation: a.generation,
-            desired: a.desired.into(),
+            desired: a.desired.number(),
             addresses: texts(&a.addresses),
             container: Some(a.container.as_ref().into()),
             spec_hash: a.spec_hash.clone(),

@@ -33,13 +33,13 @@ macro_rules! to_wire {
         Some(*$v)
     };
     (word $v:expr) => {
-        (*$v).into()
+        $crate::convert::WireEnum::number(*$v)
     };
     (word_or_default $v:expr) => {
-        (*$v).into()
+        $crate::convert::WireEnum::number(*$v)
     };
     (word_if $v:expr) => {
-        $v.map(Into::into)
+        $v.map($crate::convert::WireEnum::number)
     };
     (text $v:expr) => {
         ToString::to_string($v)

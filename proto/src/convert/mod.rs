@@ -12,6 +12,12 @@ use crate::id::{BlobDigest, RequestId, ServiceKey};
 use crate::limits::{ECHO_MAX_BYTES, PROBLEMS_MAX};
 use crate::v1;
 
+/// An enum that messages hold as its protobuf number.
+pub trait WireEnum: Sized {
+    fn number(self) -> i32;
+    fn from_number(number: i32) -> Result<Self, ConvertError>;
+}
+
 /// Generates both protobuf conversions for an enum with matching variant names, including prost's `i32` form.
 macro_rules! enumeration {
     ($name:ident { $($variant:ident),+ $(,)? }) => {
@@ -20,11 +26,6 @@ macro_rules! enumeration {
                 match value {
                     $($name::$variant => v1::$name::$variant,)+
                 }
-            }
-        }
-        impl From<$name> for i32 {
-            fn from(value: $name) -> i32 {
-                v1::$name::from(&value).into()
             }
         }
         impl TryFrom<v1::$name> for $name {
@@ -36,9 +37,11 @@ macro_rules! enumeration {
                 }
             }
         }
-        impl TryFrom<i32> for $name {
-            type Error = ConvertError;
-            fn try_from(number: i32) -> Result<Self, ConvertError> {
+        impl $crate::convert::WireEnum for $name {
+            fn number(self) -> i32 {
+                v1::$name::from(&self).into()
+            }
+            fn from_number(number: i32) -> Result<Self, ConvertError> {
                 let unknown = |_| ConvertError::new(format!("{number} is unknown here; its sender may be newer"));
                 v1::$name::try_from(number).map_err(unknown)?.try_into()
             }
@@ -142,10 +145,7 @@ fn said<'a, T: Default + PartialEq, W: From<&'a T>>(part: &'a T) -> Option<W> {
 // === from the wire ===
 
 /// Decodes an enum added after the first version; 0 (unset) gives the default.
-fn number_or_default<T: Default + TryFrom<i32, Error = ConvertError>>(
-    field: &str,
-    number: i32,
-) -> Result<T, ConvertError> {
+fn number_or_default<T: Default + WireEnum>(field: &str, number: i32) -> Result<T, ConvertError> {
     if number == 0 { Ok(T::default()) } else { enumerated(field, number) }
 }
 
@@ -164,8 +164,8 @@ pub fn required<W, T: TryFrom<W, Error = ConvertError>>(field: &str, wire: Optio
 }
 
 /// Decodes an enum from its protobuf number.
-pub fn enumerated<T: TryFrom<i32, Error = ConvertError>>(field: &str, number: i32) -> Result<T, ConvertError> {
-    T::try_from(number).map_err(|e| e.under(field))
+pub fn enumerated<T: WireEnum>(field: &str, number: i32) -> Result<T, ConvertError> {
+    T::from_number(number).map_err(|e| e.under(field))
 }
 
 /// Parses a string field, such as a name or an address.

@@ -10,7 +10,7 @@ use crate::route::{
 };
 use crate::v1::{self, middleware::Kind};
 
-/// `enumeration!` cannot serve a type of another package.
+/// Not by `enumeration!`, because an unspecified scheme means HTTPS.
 const SCHEMES: [(RouteScheme, v1::RouteScheme); 5] = [
     (RouteScheme::Https, v1::RouteScheme::Https),
     (RouteScheme::Https, v1::RouteScheme::Unspecified),
@@ -105,5 +105,68 @@ impl TryFrom<v1::Middleware> for Middleware {
             Kind::Cors(cors) => Middleware::Cors(cors.try_into()?),
             Kind::Compress(bytes) => Middleware::Compress(bytes),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+
+    /// Names every field, so that a new one must be added here, and then to `route_size`.
+    fn route(length: usize, number: u64) -> Route {
+        let text = || "x".repeat(length);
+        let texts = || vec![text(); length.min(3)];
+        let map = || BTreeMap::from([(text(), text()), ("a".to_owned(), String::new())]);
+        let (small, flag) = (number as u32, number > 0);
+        let middlewares = vec![
+            Middleware::Allow(vec![text(), String::new()]),
+            Middleware::RateLimit(RateLimit { average: small, period_ms: number, burst: small }),
+            Middleware::BasicAuth(BasicAuth { users: texts(), realm: text(), remove_header: flag }),
+            Middleware::ForwardAuth(ForwardAuth { url: text(), copy_headers: texts() }),
+            Middleware::BodyLimit(number),
+            Middleware::Redirect(Redirect { pattern: text(), replacement: text(), permanent: flag }),
+            Middleware::RedirectToHttps(flag),
+            Middleware::StripPrefix(texts()),
+            Middleware::RewritePath(RewritePath { pattern: text(), replacement: text() }),
+            Middleware::Headers(HeaderChanges { request: map(), response: map() }),
+            Middleware::Cors(Cors {
+                origins: texts(),
+                methods: texts(),
+                headers: texts(),
+                expose_headers: texts(),
+                credentials: flag,
+                max_age_s: small,
+            }),
+            Middleware::Compress(number),
+        ];
+        Route {
+            name: text(),
+            rule: text(),
+            priority: number.cast_signed(),
+            scheme: SCHEMES[length % SCHEMES.len()].0,
+            port: number as u16,
+            port_from_image: flag,
+            h2c: flag,
+            middlewares,
+            sticky_cookie: Some(text()),
+            idle_timeout_ms: Some(number),
+            proxy_protocol: small,
+            certificate: vec![RouteSecret { name: text(), digest: text() }],
+            domains: texts(),
+            from_labels: flag,
+            refused: Some(text()),
+        }
+    }
+
+    #[test]
+    fn the_weight_of_a_route_counts_its_encoded_size_exactly() {
+        let numbers = [0, 1, 127, 128, 16_383, 16_384, 1 << 35, u64::MAX];
+        let routes = [0, 1, 62, 127, 128, 20_004].into_iter().flat_map(|length| numbers.map(|n| route(length, n)));
+        for route in routes.chain([Route::default()]) {
+            let certificates = 160 * (1 + route.certificate_names().len());
+            assert_eq!(crate::gateway::weight(&route), v1::Route::from(&route).encoded_len() + certificates);
+        }
     }
 }

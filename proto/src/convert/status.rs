@@ -1,6 +1,6 @@
 //! Protobuf conversions for the task statuses that agents report.
 
-use super::{ConvertError, enumerated};
+use super::{ConvertError, WireEnum, enumerated};
 use crate::revision::Wall;
 use crate::task_state::{Health, Phase, TaskStatus};
 use crate::v1;
@@ -12,8 +12,8 @@ impl From<&TaskStatus> for v1::TaskStatus {
     fn from(s: &TaskStatus) -> Self {
         v1::TaskStatus {
             incarnation: s.incarnation,
-            phase: s.phase.into(),
-            health: s.health.into(),
+            phase: s.phase.number(),
+            health: s.health.number(),
             sequence: s.sequence,
             exit_code: s.exit_code,
             oom_killed: s.oom_killed,

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use prost::Message;
 use serde::Serialize;
 
-use super::ConvertError;
+use super::{ConvertError, WireEnum};
 use crate::assignment::{Assignment, AssignmentSet, Desired, Forward, NodeNetwork, Verdict};
 use crate::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints};
-use crate::id::{BlobDigest, ClusterId, NodeId, RequestId, ServiceKey, SessionId, Slot, TaskId};
+use crate::id::{ClusterId, NodeId, RequestId, ServiceKey, SessionId, Slot, TaskId};
 use crate::node::{ForwardStatus, NodeConditions, NodeInfo, Stranger};
 use crate::revision::{Epoch, Revision, Wall};
+use crate::spec::samples::*;
 use crate::spec::*;
 use crate::task_state::{Health, Phase, TaskStatus};
 use crate::v1;
@@ -55,288 +56,8 @@ fn assert_full<T: Serialize>(value: &T) {
     look("", &serde_json::to_value(value).expect("vocabulary is JSON"));
 }
 
-fn text(s: &str) -> Option<String> {
-    Some(s.to_owned())
-}
-
-fn pairs(key: &str, value: &str) -> BTreeMap<String, String> {
-    BTreeMap::from([(key.to_owned(), value.to_owned())])
-}
-
 fn key() -> ServiceKey {
     ServiceKey { project: "shop".parse().expect("name"), service: "web".parse().expect("name") }
-}
-
-fn port() -> PortSpec {
-    PortSpec {
-        name: text("http"),
-        target: 8080,
-        published: 65_535,
-        host_ip: Some("127.0.0.1".parse().expect("address")),
-        protocol: Protocol::Udp,
-        mode: PortMode::Host,
-        among: Some(PortRange { first: 8000, last: 9000 }),
-    }
-}
-
-/// With every field that came after the first version.
-fn container() -> ContainerSpec {
-    let rate = |path: &str| vec![DeviceRate { path: path.to_owned(), rate: 1 << 40 }];
-    let list = |text: &str| vec![text.to_owned()];
-    ContainerSpec {
-        mounts: vec![
-            Mount {
-                source: MountSource::Volume { name: "db".to_owned(), nocopy: true, subpath: text("a/b") },
-                target: "/a".to_owned(),
-                read_only: true,
-                selinux: None,
-            },
-            Mount {
-                source: MountSource::Bind { path: "/h".to_owned(), create: true, propagation: text("rslave") },
-                target: "/b".to_owned(),
-                read_only: true,
-                selinux: Some(Relabel::Private),
-            },
-            Mount {
-                source: MountSource::Image { reference: "shop/assets:1".to_owned(), subpath: text("static") },
-                target: "/c".to_owned(),
-                read_only: true,
-                selinux: None,
-            },
-        ],
-        platform: text("linux/arm64/v8"),
-        tty: true,
-        stdin_open: true,
-        tmpfs: pairs("/run", "size=1m"),
-        kernel: Kernel {
-            memory: MemoryTuning {
-                soft_limit_bytes: Some(1 << 33),
-                with_swap_bytes: Some(-1),
-                swappiness: Some(60),
-                shm_bytes: Some(1 << 20),
-                oom_kill_disable: true,
-                oom_score_adj: -7,
-            },
-            cpu: CpuTuning {
-                shares: Some(2),
-                period_us: Some(3),
-                quota_us: Some(-1),
-                realtime_period_us: Some(4),
-                realtime_runtime_us: Some(5),
-                set: text("0-1"),
-            },
-            block_io: BlockIo {
-                weight: Some(10),
-                weight_device: rate("/dev/a"),
-                read_bps: rate("/dev/b"),
-                write_bps: rate("/dev/c"),
-                read_iops: rate("/dev/d"),
-                write_iops: rate("/dev/e"),
-            },
-            ulimits: BTreeMap::from([("nofile".to_owned(), Ulimit { soft: 1, hard: -1 })]),
-            sysctls: pairs("net.core.somaxconn", "1024"),
-            storage_opt: pairs("size", "1g"),
-        },
-        isolation: Isolation {
-            privileged: true,
-            cap_add: BTreeSet::from(["NET_ADMIN".to_owned()]),
-            cap_drop: BTreeSet::from(["ALL".to_owned()]),
-            security_opt: list("no-new-privileges:true"),
-            devices: vec![Device {
-                source: "/dev/fuse".to_owned(),
-                target: "/dev/fuse0".to_owned(),
-                permissions: "rw".to_owned(),
-            }],
-            device_cgroup_rules: list("c 1:3 mr"),
-            group_add: list("audio"),
-            pid: Namespace::Host,
-            ipc: Namespace::Shareable,
-            uts: Namespace::Host,
-            userns: Namespace::Host,
-            cgroup: Namespace::Private,
-            cgroup_parent: text("/apps"),
-            no_network: true,
-            host_network: true,
-            network_of: "vpn".parse().ok(),
-            runtime: text("runc"),
-            device_requests: vec![DeviceRequest {
-                driver: text("nvidia"),
-                count: -1,
-                ids: list("0"),
-                capabilities: list("gpu"),
-                options: pairs("virtualization", "false"),
-            }],
-        },
-        naming: Naming {
-            servers: vec!["192.0.2.1".parse().expect("address")],
-            search: list("example.com"),
-            options: list("timeout:3"),
-            domain: text("example.com"),
-            hosts: vec![HostEntry { name: "db".to_owned(), address: Some("2001:db8::1".parse().expect("address")) }],
-        },
-        logging: Logging { driver: text("json-file"), options: pairs("max-size", "1m") },
-        annotations: pairs("a", "b"),
-        hooks: Hooks { post_start: vec![hook()], pre_stop: vec![hook()] },
-        mac_address: text("02:42:ac:11:65:43"),
-        unset_environment: BTreeSet::from(["DEBUG".to_owned()]),
-        no_init: true,
-        image_digest: "sha256:34".to_owned(),
-        ..first_container()
-    }
-}
-
-fn hook() -> Hook {
-    Hook {
-        command: vec!["/warm".to_owned()],
-        user: text("root"),
-        working_dir: text("/"),
-        environment: pairs("A", "b"),
-        privileged: true,
-    }
-}
-
-pub(crate) fn first_container() -> ContainerSpec {
-    let mount = |source| Mount { source, target: "/data".to_owned(), read_only: true, selinux: None };
-    ContainerSpec {
-        image: "shop/web:1".to_owned(),
-        image_id: "sha256:12".to_owned(),
-        pull: PullPolicy::Never,
-        command: Some(vec!["serve".to_owned(), "--fast".to_owned()]),
-        entrypoint: Some(vec!["/web".to_owned()]),
-        environment: pairs("A", "b"),
-        labels: pairs("team", "red"),
-        hostname: text("web-host"),
-        container_name: text("the-web"),
-        user: text("1000:1000"),
-        working_dir: text("/srv"),
-        stop_grace_ms: 1_500,
-        stop_signal: text("SIGINT"),
-        init: true,
-        read_only: true,
-        mounts: vec![
-            mount(MountSource::Volume { name: "db".to_owned(), nocopy: false, subpath: None }),
-            mount(MountSource::Anonymous),
-            mount(MountSource::Bind { path: "/host".to_owned(), create: true, propagation: None }),
-            mount(MountSource::Tmpfs { size_bytes: Some(1 << 33), mode: Some(0o1777) }),
-        ],
-        files: vec![FileMount {
-            kind: BlobKind::Secret,
-            name: "token".to_owned(),
-            digest: BlobDigest("ab".repeat(32)),
-            target: "/run/secrets/token".to_owned(),
-            uid: 1,
-            gid: 2,
-            mode: 0o400,
-        }],
-        limits: Limits { cpu_millis: Some(500), memory_bytes: Some(1 << 34), pids: Some(-1) },
-        ..ContainerSpec::default()
-    }
-}
-
-pub(crate) fn check(probe: Probe) -> HealthSpec {
-    HealthSpec::Check(HealthCheck {
-        probe,
-        interval_ms: 1,
-        timeout_ms: 2,
-        retries: 3,
-        start_period_ms: 4,
-        start_interval_ms: 5,
-    })
-}
-
-fn volume() -> VolumeSpec {
-    VolumeSpec {
-        docker_name: text("shop_db"),
-        external: true,
-        labels: pairs("keep", "yes"),
-        driver: text("local"),
-        driver_opts: pairs("type", "nfs"),
-    }
-}
-
-fn service() -> ServiceSpec {
-    ServiceSpec {
-        container: Arc::new(container()),
-        replicas: 3,
-        restart: RestartPolicy::OnFailure { max: 4 },
-        health: check(Probe::Http { port: 80, path: "/up".to_owned() }),
-        ports: vec![port()],
-        expose: vec![ExposedPort { port: 9, protocol: Protocol::Udp }],
-        depends_on: BTreeMap::from([(
-            "db".parse().expect("name"),
-            Dependency { condition: DependencyCondition::Completed, required: true, restart: true },
-        )]),
-        reservations: Reservations { cpu_millis: 6, memory_bytes: 7 },
-        networks: ["back".to_owned(), "front".to_owned()].into(),
-        mode: ServiceMode::Global,
-        update: UpdateSpec {
-            parallelism: 3,
-            delay_ms: 4,
-            order: Some(UpdateOrder::StopFirst),
-            monitor_ms: 5,
-            on_failure: FailureAction::Pause,
-            max_failures_per_mille: 6,
-            deadline_ms: 7,
-        },
-        rollback: UpdateSpec {
-            delay_ms: 1,
-            max_failures_per_mille: 2,
-            on_failure: FailureAction::Continue,
-            order: Some(UpdateOrder::StartFirst),
-            ..UpdateSpec::default()
-        },
-        placement: PlacementSpec {
-            constraints: vec![Constraint { attribute: "node.hostname".to_owned(), equal: true, value: "a".to_owned() }],
-            spread: vec!["node.labels.zone".to_owned()],
-            max_per_node: 8,
-        },
-        aliases: BTreeMap::from([("back".to_owned(), ["database".to_owned()].into())]),
-        labels: BTreeMap::from([("team".to_owned(), "a".to_owned())]),
-        drain_ms: 9,
-        connectivity: Some(Connectivity {
-            endpoint_mode: EndpointMode::Dnsrr,
-            networks: [(
-                "back".to_owned(),
-                NetworkAttachment {
-                    name: Some("proxy".to_owned()),
-                    external: true,
-                    internal: true,
-                    subnet: "10.211.7.0/24".parse().ok(),
-                    ipv4_address: Some([10, 211, 7, 2].into()),
-                },
-            )]
-            .into(),
-        }),
-        drain_fixed: true,
-        routes: vec![crate::route::Route {
-            middlewares: vec![crate::route::Middleware::COMPRESS],
-            name: "web".into(),
-            rule: "Host(`a.test`)".into(),
-            priority: 3,
-            scheme: crate::route::RouteScheme::Both,
-            port: 80,
-            port_from_image: true,
-            h2c: true,
-            sticky_cookie: text("id"),
-            idle_timeout_ms: Some(9_000),
-            proxy_protocol: 2,
-            certificate: vec![crate::route::RouteSecret { name: "pem".into(), digest: "ab".repeat(32) }],
-            domains: vec!["*.a.test".into()],
-            from_labels: true,
-            refused: text("no such middleware"),
-        }],
-        failover: crate::spec::Failover { on_lost: Some(crate::spec::OnLost::Fence), lost_after_ms: Some(7_000) },
-        links: BTreeMap::from([("mysql".to_owned(), "db".parse().expect("name"))]),
-    }
-}
-
-pub(crate) fn project() -> ProjectSpec {
-    ProjectSpec {
-        name: "shop".parse().expect("name"),
-        services: BTreeMap::from([("web".parse().expect("name"), service())]),
-        volumes: BTreeMap::from([("db".to_owned(), volume())]),
-        networks: ["back".to_owned(), "front".to_owned()].into(),
-    }
 }
 
 fn set() -> AssignmentSet {
@@ -549,12 +270,12 @@ fn every_variant_survives() {
     macro_rules! numbers {
         ($($name:ident: $count:literal),+ $(,)?) => {$(
             for number in 1..=$count {
-                let value = $name::try_from(number).expect("a known number");
-                assert_eq!(i32::from(value), number);
+                let value = $name::from_number(number).expect("a known number");
+                assert_eq!(value.number(), number);
                 assert_eq!($name::try_from(v1::$name::from(&value)), Ok(value));
             }
             for number in [-1, 0, $count + 1, i32::MAX] {
-                assert!($name::try_from(number).is_err(), "{} {number}", stringify!($name));
+                assert!($name::from_number(number).is_err(), "{} {number}", stringify!($name));
             }
         )+};
     }

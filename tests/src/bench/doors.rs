@@ -152,7 +152,7 @@ pub fn serve(dir: &Path) -> anyhow::Result<()> {
             for line in std::io::stdin().lock().lines() {
                 let open = meter.open();
                 match line?.as_str() {
-                    "open" => println!("{}", open.handshakes + open.strangers),
+                    "open" => println!("{}", open.handshakes + open.unauthenticated),
                     _ => println!("{:?}", meter.counts()),
                 }
             }

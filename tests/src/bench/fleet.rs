@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use agent::identity::Join;
+use agent::link::ServerAddress;
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
-use agent::session::Door;
 use anyhow::{Context, ensure};
 use proto::id::NodeId;
 use proto::spec::Reservations;
@@ -108,7 +108,7 @@ impl Fleet<'_> {
         std::fs::write(&token_file, &token)?;
         let server = |number: usize| format!("{}:7421", Lab::address(number % 3));
         let (door, engine) = (
-            Door::Join(Join { servers: vec![server(self.nodes())], token_file: Some(token_file) }),
+            ServerAddress::Join(Join { servers: vec![server(self.nodes())], token_file: Some(token_file) }),
             FakeRuntime::new(),
         );
         engine.add_image(IMAGE, ImageInfo::default());

@@ -4,12 +4,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use agent::dns::zone::Zone;
-use agent::network::nftables::{self, Table};
-use agent::network::overlay::Tunnel;
-use agent::network::plan::NetworkPlan;
-use agent::network::ruleset::{Ruleset, ruleset};
-use agent::network::service_elements::ServiceElements;
+use agent_dataplane::dns::zone::Zone;
+use agent_dataplane::network::nftables::{self, Table};
+use agent_dataplane::network::overlay::Tunnel;
+use agent_dataplane::network::plan::NetworkPlan;
+use agent_dataplane::network::ruleset::{Ruleset, ruleset};
+use agent_dataplane::network::service_elements::ServiceElements;
 use proto::assignment::NodeNetwork;
 use proto::endpoint::{Endpoint, EndpointChanges, EndpointState, EndpointTable, ServiceEndpoints, ServiceNetwork};
 use proto::id::{NodeId, ServiceKey, Slot, TaskId};

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use agent::session::Link;
+use agent::link::Link;
 use proto::v1::GetSnapshotRequest;
 use proto::v1::control_client::ControlClient;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};

@@ -32,7 +32,7 @@ impl Netns {
 
     #[track_caller]
     pub fn of_process(pid: i64) -> Netns {
-        Netns(agent::network::namespace::of_process(pid).expect("the process runs"))
+        Netns(agent_dataplane::network::namespace::of_process(pid).expect("the process runs"))
     }
 
     /// A new namespace that ends with the test's process.
@@ -54,7 +54,7 @@ impl Netns {
 
     /// Sockets, threads and processes that `act` makes stay in the namespace.
     pub fn enter<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
-        agent::network::namespace::within(&self.0, || Ok(act())).expect("root may enter a namespace")
+        agent_dataplane::network::namespace::within(&self.0, || Ok(act())).expect("root may enter a namespace")
     }
 
     /// Standard output of a shell script that must succeed.

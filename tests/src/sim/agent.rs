@@ -2,10 +2,10 @@
 //!
 //! Judgements are the production engine's; this file only does what needs a runtime there.
 
-use agent::dns::zone::{OwnEndpoint, OwnView, Zone};
 use agent::engine::health::{CheckSchedule, Effective, Sample, effective};
 use agent::engine::{Action, Memory, Observed, diff, next_deadline, own_endpoints, strangers};
 use agent::reporter::Outbox;
+use agent_dataplane::dns::zone::{OwnEndpoint, OwnView, Zone};
 use proto::assignment::{AssignmentSet, Desired};
 use proto::endpoint::{EndpointState, EndpointTable};
 use proto::id::{ServiceKey, TaskId};

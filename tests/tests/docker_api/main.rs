@@ -7,7 +7,7 @@ mod workbench;
 
 use std::path::Path;
 
-use agent::session::Door;
+use agent::link::ServerAddress;
 use tests::council::Council;
 use tests::docker::netns::Netns;
 use tests::site::{LONG, Site};
@@ -22,7 +22,7 @@ fn isolated(test: impl AsyncFnOnce() + Send) {
 fn with_node(script: &str) {
     isolated(async || {
         let site = Site::new(LONG).await;
-        let node = site.run_agent("node", Door::Unix(site.dir.path().join("agents.sock")));
+        let node = site.run_agent("node", ServerAddress::Unix(site.dir.path().join("agents.sock")));
         let bench = Workbench::new(site.dir.path().join("api.sock"), site.operators());
         bench.ok("until ctl get nodes | grep ready; do sleep 0.1; done");
         println!("{}", bench.ok(script));

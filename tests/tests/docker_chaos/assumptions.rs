@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use agent::dns::server::{DnsConfig, DnsServer};
-use agent::dns::upstream::Resolvers;
+use agent_dataplane::dns::server::{DnsConfig, DnsServer};
+use agent_dataplane::dns::upstream::Resolvers;
 use proto::v1;
 use tests::disk::{Fault, Survivors};
 use tests::docker::figures;

@@ -36,7 +36,7 @@ async fn append(server: &RaftHandle, memberships: &[[u64; 3]]) {
     };
     let (vote, entries) = (Vote::new_committed(1, 1), (0..).zip(memberships).map(entry).collect());
     let message = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-    assert!(server.door().append_entries(message).await.expect("it answers").is_success());
+    assert!(server.receiver().append_entries(message).await.expect("it answers").is_success());
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn no_pre_vote_is_granted_between_two_heartbeats() {
     let question: PreVote = serde_json::from_value(json!({"last": at(1, 0)})).unwrap();
     let heard = Instant::now();
     append(&server, &[]).await;
-    while !server.door().would_vote(question).await.unwrap() {
+    while !server.receiver().would_vote(question).await.unwrap() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     // The next heartbeat, behind a link of 150 ms. A slow machine can only make this longer.
@@ -60,7 +60,7 @@ async fn a_vote_holds_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     for (candidate, is_granted) in [(2, true), (1, false)] {
         let server = open(&dir).await;
-        let answer = server.door().vote(VoteRequest::new(Vote::new(5, candidate), None)).await.unwrap();
+        let answer = server.receiver().vote(VoteRequest::new(Vote::new(5, candidate), None)).await.unwrap();
         assert_eq!(answer.vote_granted, is_granted, "server {candidate}");
         server.shutdown().await.unwrap();
     }
@@ -72,7 +72,7 @@ async fn a_log_opens_after_two_votes_in_one_term() {
     let dir = tempfile::tempdir().unwrap();
     let (server, path, mut marker) = (open(&dir).await, dir.path().join("raft/mark"), None);
     for candidate in [1, 2] {
-        assert!(server.door().vote(VoteRequest::new(Vote::new(5, candidate), None)).await.unwrap().vote_granted);
+        assert!(server.receiver().vote(VoteRequest::new(Vote::new(5, candidate), None)).await.unwrap().vote_granted);
         marker.get_or_insert(std::fs::read(&path).unwrap());
     }
     server.shutdown().await.unwrap();
@@ -88,12 +88,12 @@ async fn a_snapshot_undoes_a_membership_that_was_never_committed() {
     append(&server, &[[1, 2, 3], [3, 4, 5]]).await;
     let last_membership = StoredMembership::new(Some(at(1, 0)), voters([1, 2, 3]));
     let meta = SnapshotMeta { last_log_id: Some(at(2, 9)), last_membership, snapshot_id: "2-9".to_owned() };
-    let file = server.door().begin_snapshot().await.unwrap();
+    let file = server.receiver().begin_snapshot().await.unwrap();
     // The fields of a snapshot file, in their order. A log id is term, leader and index.
     let membership = ([[1, 2, 3]], BTreeMap::from([1, 2, 3].map(|id| (id, ""))));
     file.append(&encode(1, &("2-9", [2, 2, 9], [1, 1, 0], membership, State::empty())).unwrap()).unwrap();
     server
-        .door()
+        .receiver()
         .install_snapshot(Vote::new_committed(2, 2), Snapshot { meta, snapshot: Box::new(file) })
         .await
         .unwrap();

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use cli::manifest::{Disk, Input, LoadOptions, Loaded, Problem};
+use compose::{Disk, Input, LoadOptions, Loaded, Problem};
 use gateway::{CertificatePem, Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig};
 use tests::docker::netns::Netns;
 
@@ -22,7 +22,7 @@ pub struct Site {
 pub fn load(manifest: &str) -> Result<Loaded, Vec<Problem>> {
     let inputs = vec![Input::Text { name: "-".to_owned(), bytes: manifest.into() }];
     let (profiles, env) = Default::default();
-    cli::manifest::load(
+    compose::load(
         &LoadOptions { inputs, profiles, project_name: Some("p".into()), env, working_dir: "/nonexistent".into() },
         &Disk,
     )

@@ -2,10 +2,10 @@
 
 use std::net::Ipv4Addr;
 
-use agent::dataplane::protocol::PROGRAM_NAME;
-use agent::network::wireguard::config::Peer;
-use agent::network::wireguard::keys::Keys;
-use agent::network::wireguard::{self, Launcher, Wanted, Wireguard};
+use agent_dataplane::network::wireguard::config::Peer;
+use agent_dataplane::network::wireguard::keys::Keys;
+use agent_dataplane::network::wireguard::{self, Launcher, Wanted, Wireguard};
+use agent_dataplane::protocol::PROGRAM_NAME;
 use proto::id::NodeId;
 use proto::overlay::WireguardInfo;
 use rustix::process::Signal;

@@ -1,6 +1,6 @@
 //! The kernel takes the rules of 5 000 services, and one change is as small as with 50.
 
-use agent::network::nftables::{self, Table};
+use agent_dataplane::network::nftables::{self, Table};
 use tests::bench::many_services::{NodeRules, tables_of};
 use tests::docker::netns::Netns;
 

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use agent::dns::packet::{Step, Transport, UDP_MAX_BYTES, respond};
-use agent::dns::zone::{OwnView, Zone};
+use agent_dataplane::dns::packet::{Step, Transport, UDP_MAX_BYTES, respond};
+use agent_dataplane::dns::zone::{OwnView, Zone};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{DNSClass, Name, RecordType};
 use proto::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints};

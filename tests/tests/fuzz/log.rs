@@ -20,7 +20,7 @@ pub struct Frames {
 impl Frames {
     /// The fixtures, which are what releases wrote; the largest ones last.
     pub fn new() -> Frames {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../orchestrator/fixtures");
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../orchestrator/raft/fixtures");
         let files = std::fs::read_dir(&dir).expect("the fixtures are there");
         let mut paths: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
         paths.sort();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cli::manifest::{Input, LoadOptions, ReadError, Sources, check, load};
+use compose::{Input, LoadOptions, ReadError, Sources, check, load};
 use tests::sim::rng::Rng;
 
 use super::mutate;

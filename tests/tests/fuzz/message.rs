@@ -283,14 +283,14 @@ fn state() -> State {
 
 fn spec() -> ProjectSpec {
     let text = "services:\n  web:\n    image: nginx:1\n    deploy: {replicas: 3}\n    ports: [\"80:80\"]\n    volumes: [\"data:/data\"]\n  db:\n    image: db:1\nvolumes: {data: }\n";
-    let options = cli::manifest::LoadOptions {
-        inputs: vec![cli::manifest::Input::Text { name: "compose.yaml".to_owned(), bytes: text.into() }],
+    let options = compose::LoadOptions {
+        inputs: vec![compose::Input::Text { name: "compose.yaml".to_owned(), bytes: text.into() }],
         profiles: Vec::new(),
         project_name: Some("shop".to_owned()),
         env: BTreeMap::new(),
         working_dir: "/home/me/shop".into(),
     };
-    cli::manifest::load(&options, &cli::manifest::Disk).expect("it is sound").spec
+    compose::load(&options, &compose::Disk).expect("it is sound").spec
 }
 
 impl Target for Messages {

@@ -149,13 +149,13 @@ fn every_example_is_named_by_a_test() {
     assert_none(&unnamed(&manifests, &tests));
 }
 
-/// Commands of ctl, by the names of their help's transcripts, that a paper does not mention.
-fn unmentioned(transcripts: &[File], paper: &str) -> Vec<String> {
+/// Commands of ctl, by the names of their help's transcripts, that a page does not mention.
+fn unmentioned(transcripts: &[File], page: &str) -> Vec<String> {
     // A transcript's name does not tell a blank from a hyphen of the command itself.
-    let paper = paper.replace('-', " ");
+    let page = page.replace('-', " ");
     let names = transcripts.iter().filter_map(|f| f.path.rsplit('/').next()?.strip_suffix(".txt"));
     let commands = names.filter(|n| *n != "ctl").map(|n| format!("ctl {}", n.replace('-', " ")));
-    let missing = commands.filter(|command| !paper.contains(command.as_str()));
+    let missing = commands.filter(|command| !page.contains(command.as_str()));
     missing.map(|command| format!("`{command}` is not in docs/cli.md: add its row")).collect()
 }
 
@@ -164,14 +164,14 @@ fn every_command_is_in_the_papers() {
     let transcripts: Vec<File> =
         files(".txt").into_iter().filter(|f| f.path.starts_with("cli/transcripts/help/")).collect();
     assert!(transcripts.len() > 10, "only {} transcripts were found", transcripts.len());
-    let paper = std::fs::read_to_string(root().join("docs/cli.md")).expect("docs/cli.md is there");
-    assert_none(&unmentioned(&transcripts, &paper));
+    let page = std::fs::read_to_string(root().join("docs/cli.md")).expect("docs/cli.md is there");
+    assert_none(&unmentioned(&transcripts, &page));
 }
 
-/// What a paper's commands of cargo and make name and is not there.
-fn absent(paper: &str, is_there: impl Fn(&str, &str) -> bool) -> Vec<String> {
+/// What a page's commands of cargo and make name and is not there.
+fn absent(page: &str, is_there: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let mut absent = Vec::new();
-    for command in paper.split('`').skip(1).step_by(2).chain(paper.lines().filter(|line| line.starts_with("    "))) {
+    for command in page.split('`').skip(1).step_by(2).chain(page.lines().filter(|line| line.starts_with("    "))) {
         let words: Vec<&str> = command.split_whitespace().collect();
         let named = words.windows(2).filter(|pair| ["-p", "--test", "--bin", "make"].contains(&pair[0]));
         let broken = named.filter(|pair| !is_there(pair[0], pair[1]));

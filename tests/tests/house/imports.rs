@@ -75,7 +75,7 @@ fn engine_must_not(path: &Path) -> Option<&'static str> {
             (!allowed).then_some("time, files, sockets, environment and threads are arguments here: take proto::revision::Time, or let the caller do it")
         }
         "proto" => rest.first().is_none_or(|module| NOT_VOCABULARY.contains(module)).then_some(
-            "take the vocabulary (proto::spec, proto::id, ...); the wire is converted at the doors, by proto::convert",
+            "take the vocabulary (proto::spec, proto::id, ...); the APIs convert messages, by proto::convert",
         ),
         _ => None,
     }
@@ -83,8 +83,8 @@ fn engine_must_not(path: &Path) -> Option<&'static str> {
 
 /// A name that only some places may use.
 #[derive(Debug)]
-struct Fence {
-    /// The path that is fenced.
+struct Restriction {
+    /// The path that is restricted.
     name: &'static [&'static str],
     /// Where the rule holds: files whose path begins so.
     within: &'static str,
@@ -94,88 +94,94 @@ struct Fence {
     instead: &'static str,
 }
 
-const FENCES: &[Fence] = &[
-    Fence {
+const RESTRICTIONS: &[Restriction] = &[
+    Restriction {
         name: &["redb"],
         within: "",
-        may: &["orchestrator/src/raft/log_store/mod.rs"],
+        may: &["orchestrator/raft/src/log_store/mod.rs"],
         instead: "go through raft's log store, the only file that opens the database",
     },
-    Fence {
+    Restriction {
         name: &["sled"],
         within: "",
         may: &["agent/src/history/store.rs"],
         instead: "sled does not survive power cuts: it holds only a node's history, which may be lost",
     },
-    Fence {
+    Restriction {
         name: &["openraft"],
         within: "",
-        may: &["orchestrator/src/raft/"],
+        may: &["orchestrator/raft/src/"],
         instead: "propose through orchestrator::raft::RaftHandle",
     },
-    Fence {
+    Restriction {
         name: &["bollard"],
         within: "",
         may: &["agent/src/runtime/docker/", "agent/src/runtime/translate/"],
         instead: "use the trait agent::runtime::ContainerRuntime",
     },
-    Fence {
+    Restriction {
         name: &["orchestrator"],
         within: "cli/",
         may: &["cli/src/dev/", "cli/src/bin/wherry.rs"],
         instead: "speak with the server through cli::client; only `dev` holds one",
     },
-    Fence {
+    Restriction {
         name: &["agent"],
         within: "cli/",
         may: &["cli/src/dev/", "cli/src/bin/wherry.rs"],
         instead: "speak with the server through cli::client; only `dev` holds an agent",
     },
-    Fence {
+    Restriction {
+        name: &["agent_dataplane"],
+        within: "cli/",
+        may: &["cli/src/dev/", "cli/src/bin/wherry.rs"],
+        instead: "speak with the server through cli::client; only `dev` holds a data plane",
+    },
+    Restriction {
         name: &["orchestrator", "server"],
         within: "",
         may: &["orchestrator/src/program.rs", "cli/src/dev/"],
-        instead: "`server` joins the rooms and is joined by none: take what you need as an argument",
+        instead: "`server` is the composition root: take what you need as an argument",
     },
-    Fence {
+    Restriction {
         name: &["crate", "server"],
         within: "orchestrator/",
         may: &["orchestrator/src/program.rs"],
-        instead: "`server` joins the rooms and is joined by none: take what you need as an argument",
+        instead: "`server` is the composition root: take what you need as an argument",
     },
-    Fence {
+    Restriction {
         name: &["crate", "dispatcher"],
         within: "orchestrator/src/api/",
         may: &[],
-        instead: "the doors do not know each other: share through `switchboard` or State",
+        instead: "the two APIs do not know each other: share through `switchboard` or State",
     },
-    Fence {
+    Restriction {
         name: &["crate", "api"],
         within: "orchestrator/src/dispatcher/",
         may: &[],
-        instead: "the doors do not know each other: share through `switchboard` or State",
+        instead: "the two APIs do not know each other: share through `switchboard` or State",
     },
 ];
 
 /// `super::super::api` from `dispatcher/x.rs` is `crate::api`: compared by its first word that is not `super`.
 fn leads_to(path: &Path, name: &[&str]) -> bool {
     match name {
-        ["crate", room] if path.first() == "super" => {
-            path.segments.iter().find(|w| *w != "super").is_some_and(|w| w == room)
+        ["crate", module] if path.first() == "super" => {
+            path.segments.iter().find(|w| *w != "super").is_some_and(|w| w == module)
         }
         _ => path.starts_with(name),
     }
 }
 
-/// The fences that a file of the product climbs over.
-fn check_fences(file: &File) -> Vec<String> {
-    let fences = FENCES.iter().filter(|f| file.path.starts_with(f.within));
-    let closed: Vec<&Fence> = fences.filter(|f| !f.may.iter().any(|m| file.path.starts_with(m))).collect();
+/// The restrictions that a file of the product breaks.
+fn check_restrictions(file: &File) -> Vec<String> {
+    let rules = RESTRICTIONS.iter().filter(|f| file.path.starts_with(f.within));
+    let closed: Vec<&Restriction> = rules.filter(|f| !f.may.iter().any(|m| file.path.starts_with(m))).collect();
     let mut broken = Vec::new();
     for path in paths(&file.text) {
-        for fence in closed.iter().filter(|f| leads_to(&path, f.name)) {
+        for rule in closed.iter().filter(|f| leads_to(&path, f.name)) {
             let name = path.segments.join("::");
-            broken.push(format!("{}:{}: `{name}` is not for this file: {}", file.path, path.line, fence.instead));
+            broken.push(format!("{}:{}: `{name}` is not for this file: {}", file.path, path.line, rule.instead));
         }
     }
     broken
@@ -198,15 +204,15 @@ fn engines_take_nothing_that_acts() {
 #[test]
 fn each_room_keeps_its_crates_and_its_neighbours() {
     let product: Vec<File> = files(".rs").into_iter().filter(|f| !is_test(&f.path)).collect();
-    for fence in FENCES {
-        for place in fence.may {
+    for rule in RESTRICTIONS {
+        for place in rule.may {
             assert!(
                 product.iter().any(|f| f.path.starts_with(place)),
                 "{place} of the rules is no file: correct the rule"
             );
         }
     }
-    assert_none(&product.iter().flat_map(check_fences).collect::<Vec<_>>());
+    assert_none(&product.iter().flat_map(check_restrictions).collect::<Vec<_>>());
 }
 
 // === The rules, each broken once ===
@@ -251,8 +257,8 @@ fn an_engine_that_acts_is_noticed() {
 #[test]
 fn a_climbed_fence_is_noticed() {
     for (path, text) in [
-        ("orchestrator/src/raft/codec.rs", "use redb::Database;"),
-        ("orchestrator/src/raft/log_store/mod.rs", "use sled::Db;"),
+        ("orchestrator/raft/src/codec.rs", "use redb::Database;"),
+        ("orchestrator/raft/src/log_store/mod.rs", "use sled::Db;"),
         ("orchestrator/src/leader/mod.rs", "fn f(r: openraft::Raft<T>) {}"),
         ("agent/src/worker/mod.rs", "use bollard::{Docker};"),
         ("cli/src/command/apply.rs", "use orchestrator::engine::State;"),
@@ -262,16 +268,16 @@ fn a_climbed_fence_is_noticed() {
         ("orchestrator/src/api/words.rs", "use crate::dispatcher::Sessions;"),
         ("orchestrator/src/dispatcher/session.rs", "use super::super::api::words;"),
     ] {
-        let broken = check_fences(&snippet(path, text));
+        let broken = check_restrictions(&snippet(path, text));
         assert_eq!(broken.len(), 1, "{path}: {text}: {broken:?}");
         assert!(broken[0].starts_with(&format!("{path}:1: `")), "{broken:?}");
     }
     for (path, text) in [
-        ("orchestrator/src/raft/log_store/mod.rs", "use redb::Database;\nuse openraft::storage;"),
+        ("orchestrator/raft/src/log_store/mod.rs", "use redb::Database;\nuse openraft::storage;"),
         ("agent/src/runtime/docker/exec.rs", "use bollard::Docker;"),
         ("cli/src/dev/cluster.rs", "use orchestrator::server::start;\nfn f() { agent::run(); }"),
-        ("agent/src/dns/tcp.rs", "use super::server::Shared;"),
+        ("agent/dataplane/src/dns/tcp.rs", "use super::server::Shared;"),
     ] {
-        assert_eq!(check_fences(&snippet(path, text)), [""; 0], "{path}: {text}");
+        assert_eq!(check_restrictions(&snippet(path, text)), [""; 0], "{path}: {text}");
     }
 }

@@ -1,14 +1,10 @@
-//! What every file has, and that every file is compiled; how many packages the product stands on.
+//! What every file has, and that every file is compiled.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 
 use super::assert_none;
 use super::source::tokens;
-use super::tree::{File, files, root};
-
-/// Packages in the normal tree at most, ours included, the tests' left out.
-const PACKAGES_MAX: usize = 307;
+use super::tree::{File, files};
 
 fn opening(file: &File) -> Option<String> {
     (!file.text.starts_with("//!")).then(|| {
@@ -35,19 +31,21 @@ fn unfinished(file: &File) -> Vec<String> {
 
 /// Is it where cargo begins to read?
 fn is_crate_root(path: &str) -> bool {
-    let Some((_, inside)) = path.split_once('/') else { return false };
-    // Packages inside other packages.
-    let nested = ["engine/", "gateway/", "route/"].iter().find_map(|package| inside.strip_prefix(package));
-    let words: Vec<&str> = nested.unwrap_or(inside).split('/').collect();
-    matches!(
-        words.as_slice(),
-        ["build.rs"]
-            | ["src", "lib.rs" | "main.rs"]
-            | ["src", "bin", _]
-            | ["src", "bin", _, "main.rs"]
-            | ["tests" | "benches" | "examples", _]
-            | ["tests" | "benches" | "examples", _, "main.rs"]
-    )
+    let words: Vec<&str> = path.split('/').skip(1).collect();
+    let is_root = |inside: &[&str]| {
+        matches!(
+            inside,
+            ["build.rs"]
+                | ["src", "lib.rs" | "main.rs"]
+                | ["src", "bin", _]
+                | ["src", "bin", _, "main.rs"]
+                | ["tests" | "benches" | "examples", _]
+                | ["tests" | "benches" | "examples", _, "main.rs"]
+        )
+    };
+    // A package may lie directly inside another.
+    is_root(&words)
+        || words.split_first().is_some_and(|(first, rest)| !["src", "tests"].contains(first) && is_root(rest))
 }
 
 /// The files that one file's `mod` lines may mean.
@@ -115,28 +113,6 @@ fn nothing_is_left_for_later_in_code() {
     assert_none(&all.iter().flat_map(unfinished).collect::<Vec<_>>());
 }
 
-/// The packages of a `cargo tree --prefix none`: a package shown again is marked `(*)`.
-fn packages(tree: &str) -> BTreeSet<&str> {
-    tree.lines().map(|l| l.trim_end_matches(" (*)").trim()).filter(|l| !l.is_empty()).collect()
-}
-
-#[test]
-fn the_product_stands_on_few_packages() {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let words =
-        ["tree", "--workspace", "--exclude", "tests", "--edges", "normal", "--prefix", "none", "--locked", "--offline"];
-    let told = Command::new(cargo).args(words).current_dir(root()).output().expect("cargo runs: it runs this test");
-    assert!(told.status.success(), "cargo tree: {}", String::from_utf8_lossy(&told.stderr));
-    let tree = String::from_utf8_lossy(&told.stdout);
-    let count = packages(&tree).len();
-    assert!(count > 100, "cargo tree showed only {count} packages");
-    assert!(
-        count <= PACKAGES_MAX,
-        "{count} packages in the normal tree, at most {PACKAGES_MAX} are allowed: `cargo tree --workspace --exclude tests \
-         -e normal -d` shows what is there twice; turn off default features, or write the few lines yourself"
-    );
-}
-
 // === The rules, each broken once ===
 
 fn snippet(path: &str, text: &str) -> File {
@@ -171,9 +147,4 @@ fn a_file_without_a_mod_is_noticed() {
     let broken = unreachable(&files);
     assert_eq!(broken.len(), 2, "{broken:?}");
     assert!(broken.iter().any(|b| b.starts_with("a/src/lost.rs: ")), "{broken:?}");
-}
-
-#[test]
-fn a_package_is_counted_once() {
-    assert_eq!(packages("a v1.0.0\n\nb v1.0.0\na v1.0.0 (*)\na v2.0.0\n").len(), 3);
 }

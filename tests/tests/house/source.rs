@@ -107,6 +107,37 @@ fn word_end(chars: &[char], at: usize) -> usize {
     }
 }
 
+/// The tokens without the items that only tests compile, such as `#[cfg(test)] mod tests { ... }`.
+pub fn without_tests(tokens: &[Token]) -> Vec<Token> {
+    let mut kept = Vec::new();
+    let mut at = 0;
+    while at < tokens.len() {
+        let rest = &tokens[at..];
+        let is_condition = [text_at(rest, 0), text_at(rest, 1), text_at(rest, 2)] == ["#", "[", "cfg"];
+        if is_condition && rest.iter().take_while(|t| t.text != "]").any(|t| t.text == "test") {
+            at += item_length(rest);
+        } else {
+            kept.push(tokens[at].clone());
+            at += 1;
+        }
+    }
+    kept
+}
+
+/// The number of tokens up to the `;` or `}` that ends the first item.
+fn item_length(tokens: &[Token]) -> usize {
+    let mut depth = 0;
+    let end = tokens.iter().position(|token| {
+        match token.text.as_str() {
+            "{" | "(" | "[" => depth += 1,
+            "}" | ")" | "]" => depth -= 1,
+            _ => {}
+        }
+        depth <= 0 && [";", "}"].contains(&token.text.as_str())
+    });
+    end.map_or(tokens.len(), |end| end + 1)
+}
+
 /// A path used in a text, such as `std::fs::read`; imports in braces are written out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Path {
@@ -128,15 +159,19 @@ impl Path {
 
 /// Every path of a text: those of `use`, and those written where they are used.
 pub fn paths(text: &str) -> Vec<Path> {
-    let tokens = tokens(text);
+    paths_in(&tokens(text))
+}
+
+/// The same for tokens.
+pub fn paths_in(tokens: &[Token]) -> Vec<Path> {
     let mut paths = Vec::new();
     let mut at = 0;
     while at < tokens.len() {
-        let is_use = tokens[at].text == "use" || tokens[at].text == "crate" && previous(&tokens, at) == "extern";
+        let is_use = tokens[at].text == "use" || tokens[at].text == "crate" && previous(tokens, at) == "extern";
         if is_use {
-            at = use_tree(&tokens, at + 1, &[], &mut paths);
-        } else if is_word(&tokens[at].text) && text_at(&tokens, at + 1) == "::" {
-            at = plain_path(&tokens, at, &mut paths);
+            at = use_tree(tokens, at + 1, &[], &mut paths);
+        } else if is_word(&tokens[at].text) && text_at(tokens, at + 1) == "::" {
+            at = plain_path(tokens, at, &mut paths);
         } else {
             at += 1;
         }

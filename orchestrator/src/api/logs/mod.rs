@@ -249,8 +249,8 @@ impl Reading {
             } else {
                 v1::LogQuery { follow: self.query.follow, ..v1::LogQuery::default() }
             };
-            let (doors, events) = ((self.board.clone(), self.states.clone()), self.events.clone());
-            let reader = Reader::new(task, query, position.unwrap_or_default(), doors, events);
+            let (sources, events) = ((self.board.clone(), self.states.clone()), self.events.clone());
+            let reader = Reader::new(task, query, position.unwrap_or_default(), sources, events);
             self.waiting.push(reader.named());
             self.merge.begin(task.id.0, now_ms);
             self.readers.insert(task.id, AbortOnDropHandle::new(tokio::spawn(reader.run())));
@@ -263,8 +263,8 @@ impl Reading {
         let state = self.states.borrow().clone();
         for service in state.services().filter(|s| self.targets.iter().any(|t| t.is_of(&s.key))) {
             if state.tasks_of(&service.key).next().is_none() {
-                let judged = explain::service(&state, service);
-                let why = if judged.reason.is_empty() { String::new() } else { format!(": {}", judged.reason) };
+                let explained = explain::service(&state, service);
+                let why = if explained.reason.is_empty() { String::new() } else { format!(": {}", explained.reason) };
                 let (source, problem) = (service.key.to_string(), format!("it has no container{why}"));
                 // Only a failure if no other requested service has tasks either.
                 let is_failure = self.readers.is_empty();

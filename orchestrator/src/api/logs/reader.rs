@@ -124,8 +124,8 @@ impl Reader {
         loop {
             let state = self.states.borrow_and_update().clone();
             let task = state.task(self.id)?;
-            let judged = explain::task(&state, task);
-            let is_lost = judged.state == TaskState::Lost;
+            let explained = explain::task(&state, task);
+            let is_lost = explained.state == TaskState::Lost;
             if task.status.phase == Phase::Stopped {
                 return None;
             }
@@ -133,9 +133,9 @@ impl Reader {
             let never_started = task.status.phase == Phase::Failed
                 || (task.status.failures_in_a_row > 0 && task.status.started_at.is_none());
             if is_lost || task.status.phase == Phase::Failed {
-                self.tell(&judged.reason, true);
+                self.tell(&explained.reason, true);
             } else if never_started && self.last_problem.is_empty() {
-                let cause = task.setback.as_ref().map_or(judged.reason.as_str(), |setback| setback.cause.as_str());
+                let cause = task.setback.as_ref().map_or(explained.reason.as_str(), |setback| setback.cause.as_str());
                 self.tell(cause, true);
             }
             if !is_lost && !task.status.container_id.is_empty() {
@@ -143,7 +143,7 @@ impl Reader {
             }
             if !self.query.follow {
                 if !is_lost && !never_started {
-                    self.tell(&format!("it has no container yet: {}", judged.reason), false);
+                    self.tell(&format!("it has no container yet: {}", explained.reason), false);
                 }
                 return None;
             }

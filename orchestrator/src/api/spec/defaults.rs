@@ -1,5 +1,6 @@
 //! Fills what a request leaves out with the defaults of a Compose file.
 
+use proto::convert::WireEnum;
 use proto::limits::{
     HEALTH_INTERVAL_DEFAULT_MS, HEALTH_RETRIES_DEFAULT, HEALTH_START_INTERVAL_DEFAULT_MS, HEALTH_TIMEOUT_DEFAULT_MS,
     STOP_GRACE_DEFAULT_MS,
@@ -50,13 +51,13 @@ fn fill_update(update: &mut v1::UpdateSpec) {
         update.parallelism.get_or_insert(usual.parallelism);
     }
     update.monitor_ms.get_or_insert(usual.monitor_ms);
-    or(&mut update.on_failure, usual.on_failure);
+    or(&mut update.on_failure, usual.on_failure.number());
     or(&mut update.deadline_ms, usual.deadline_ms);
 }
 
 fn fill_service(service: &mut v1::ServiceSpec) {
     let container = service.container.get_or_insert_default();
-    or(&mut container.pull, PullPolicy::default());
+    or(&mut container.pull, PullPolicy::default().number());
     container.limits.get_or_insert_default();
     service.reservations.get_or_insert_default();
     or(service.restart.get_or_insert_default(), &RestartPolicy::UnlessComplete {});
@@ -72,9 +73,9 @@ fn fill_service(service: &mut v1::ServiceSpec) {
         }
     }
     for port in &mut service.ports {
-        or(&mut port.protocol, Protocol::default());
-        or(&mut port.mode, PortMode::default());
+        or(&mut port.protocol, Protocol::default().number());
+        or(&mut port.mode, PortMode::default().number());
     }
-    service.expose.iter_mut().for_each(|port| or(&mut port.protocol, Protocol::default()));
-    service.depends_on.values_mut().for_each(|how| or(&mut how.condition, DependencyCondition::Started));
+    service.expose.iter_mut().for_each(|port| or(&mut port.protocol, Protocol::default().number()));
+    service.depends_on.values_mut().for_each(|how| or(&mut how.condition, DependencyCondition::Started.number()));
 }

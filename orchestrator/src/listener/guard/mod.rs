@@ -5,7 +5,7 @@
 //!
 //! # Guarantees
 //!
-//! - There are three independent quotas: pending handshakes, strangers (no certificate) and known peers (verified
+//! - There are three independent quotas: pending handshakes, unauthenticated clients and known peers (verified
 //!   certificate). A known peer is rejected only when the quota of known peers is full.
 //! - When the handshake quota is full, the oldest handshake of the address with the most is evicted. So a client that
 //!   completes its handshake quickly gets in, even from an address that floods the listener.
@@ -35,9 +35,9 @@ pub enum Limit {
     /// Pending handshakes from one address.
     HandshakesPerAddress,
     /// Connections without a certificate in total.
-    Strangers,
+    Unauthenticated,
     /// Connections without a certificate from one address.
-    StrangersPerAddress,
+    UnauthenticatedPerAddress,
     /// Connections of any kind from one address.
     PerAddress,
     /// Connections with a certificate in total.
@@ -71,7 +71,7 @@ pub(super) enum Due {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionPhase {
     Handshake { until: Duration },
-    Stranger { heard: Duration },
+    Unauthenticated { heard: Duration },
     Known,
 }
 
@@ -86,7 +86,7 @@ struct Entry<F> {
 #[derive(Debug, Default)]
 struct Held {
     handshakes: BTreeSet<Ticket>,
-    strangers: BTreeSet<(Duration, Ticket)>,
+    unauthenticated: BTreeSet<(Duration, Ticket)>,
     known: usize,
 }
 
@@ -98,7 +98,7 @@ pub(super) struct Guard<F> {
     entries: BTreeMap<Ticket, Entry<F>>,
     origins: BTreeMap<SourceAddress, Held>,
     handshakes: BTreeSet<Ticket>,
-    strangers: BTreeSet<(Duration, Ticket)>,
+    unauthenticated: BTreeSet<(Duration, Ticket)>,
     known: usize,
 }
 
@@ -107,7 +107,7 @@ pub(super) struct Guard<F> {
 pub struct Open {
     pub handshakes: usize,
     /// Connections without a certificate.
-    pub strangers: usize,
+    pub unauthenticated: usize,
     /// Connections with a verified certificate.
     pub known: usize,
 }
@@ -133,8 +133,8 @@ impl fmt::Display for Limit {
         f.write_str(match self {
             Limit::Handshakes => "handshakes in total",
             Limit::HandshakesPerAddress => "handshakes of one address",
-            Limit::Strangers => "without certificate in total",
-            Limit::StrangersPerAddress => "without certificate per address",
+            Limit::Unauthenticated => "without certificate in total",
+            Limit::UnauthenticatedPerAddress => "without certificate per address",
             Limit::PerAddress => "connections of one address",
             Limit::Known => "with certificate in total",
         })
@@ -145,7 +145,7 @@ impl fmt::Display for Limit {
 
 impl Held {
     fn count(&self) -> usize {
-        self.handshakes.len() + self.strangers.len() + self.known
+        self.handshakes.len() + self.unauthenticated.len() + self.known
     }
 }
 
@@ -159,7 +159,7 @@ impl<F> Guard<F> {
             entries: BTreeMap::new(),
             origins: BTreeMap::new(),
             handshakes: BTreeSet::new(),
-            strangers: BTreeSet::new(),
+            unauthenticated: BTreeSet::new(),
             known: 0,
         }
     }
@@ -171,7 +171,7 @@ impl<F> Guard<F> {
         end: F,
         now: Duration,
     ) -> Result<(Ticket, Option<Evicted<F>>), Limit> {
-        let evicted = self.room_for_handshake(origin)?;
+        let evicted = self.admit_handshake(origin)?;
         let evicted = evicted.and_then(|(ticket, limit)| Some(Evicted { end: self.leave(ticket)?, limit }));
         self.last += 1;
         let ticket = Ticket(self.last);
@@ -185,7 +185,7 @@ impl<F> Guard<F> {
     pub(super) fn greet(&mut self, ticket: Ticket, is_known: bool, now: Duration) -> Admitted<F> {
         let Some(entry) = self.entries.get(&ticket) else { return Admitted::Gone };
         let (origin, phase) = (entry.origin, entry.phase);
-        let room = if is_known { self.room_for_known() } else { self.room_for_stranger(origin, now) };
+        let room = if is_known { self.admit_known() } else { self.admit_unauthenticated(origin, now) };
         let evicted = match room {
             Ok(evicted) => evicted.and_then(|(ticket, limit)| Some(Evicted { end: self.leave(ticket)?, limit })),
             Err(limit) => {
@@ -194,7 +194,7 @@ impl<F> Guard<F> {
             }
         };
         self.unlist(ticket, origin, phase);
-        let phase = if is_known { ConnectionPhase::Known } else { ConnectionPhase::Stranger { heard: now } };
+        let phase = if is_known { ConnectionPhase::Known } else { ConnectionPhase::Unauthenticated { heard: now } };
         if let Some(entry) = self.entries.get_mut(&ticket) {
             entry.phase = phase;
         }
@@ -203,7 +203,7 @@ impl<F> Guard<F> {
     }
 
     /// Picks the handshake to evict for a new one, if a limit is reached.
-    fn room_for_handshake(&self, origin: SourceAddress) -> Result<Option<(Ticket, Limit)>, Limit> {
+    fn admit_handshake(&self, origin: SourceAddress) -> Result<Option<(Ticket, Limit)>, Limit> {
         let oldest = |held: Option<&Held>| held.and_then(|held| held.handshakes.first().copied());
         let own = self.origins.get(&origin);
         let (handshakes, all) = own.map_or((0, 0), |held| (held.handshakes.len(), held.count()));
@@ -221,31 +221,33 @@ impl<F> Guard<F> {
         leaves.map(|ticket| Some((ticket, limit))).ok_or(limit)
     }
 
-    fn room_for_known(&self) -> Result<Option<(Ticket, Limit)>, Limit> {
+    fn admit_known(&self) -> Result<Option<(Ticket, Limit)>, Limit> {
         if self.known < self.limits.reserved() { Ok(None) } else { Err(Limit::Known) }
     }
 
     /// Picks the anonymous connection to evict for a new one, if a limit is reached.
-    fn room_for_stranger(&self, origin: SourceAddress, now: Duration) -> Result<Option<(Ticket, Limit)>, Limit> {
-        let is_long = |heard: Duration| now.saturating_sub(heard) >= self.limits.stranger_yields;
-        let own = self.origins.get(&origin).map_or(0, |held| held.strangers.len());
-        if own >= self.limits.strangers_per_address {
-            let quietest = self.origins.get(&origin).and_then(|held| held.strangers.first());
+    fn admit_unauthenticated(&self, origin: SourceAddress, now: Duration) -> Result<Option<(Ticket, Limit)>, Limit> {
+        let is_long = |heard: Duration| now.saturating_sub(heard) >= self.limits.unauthenticated_evictable_after;
+        let own = self.origins.get(&origin).map_or(0, |held| held.unauthenticated.len());
+        if own >= self.limits.unauthenticated_per_address {
+            let quietest = self.origins.get(&origin).and_then(|held| held.unauthenticated.first());
             return match quietest {
-                Some(&(heard, ticket)) if is_long(heard) => Ok(Some((ticket, Limit::StrangersPerAddress))),
-                _ => Err(Limit::StrangersPerAddress),
+                Some(&(heard, ticket)) if is_long(heard) => Ok(Some((ticket, Limit::UnauthenticatedPerAddress))),
+                _ => Err(Limit::UnauthenticatedPerAddress),
             };
         }
-        if self.strangers.len() < self.limits.strangers {
+        if self.unauthenticated.len() < self.limits.unauthenticated {
             return Ok(None);
         }
-        let silence = |held: &&Held| (held.strangers.len(), Reverse(held.strangers.first().copied()));
+        let silence = |held: &&Held| (held.unauthenticated.len(), Reverse(held.unauthenticated.first().copied()));
         let most = self.origins.values().max_by_key(silence);
-        let quietest = most.and_then(|held| Some((held.strangers.len(), *held.strangers.first()?)));
+        let quietest = most.and_then(|held| Some((held.unauthenticated.len(), *held.unauthenticated.first()?)));
         match quietest {
             // Evict from the address with the most connections, if the newcomer's address would still have fewer.
-            Some((count, (heard, ticket))) if count > own + 1 || is_long(heard) => Ok(Some((ticket, Limit::Strangers))),
-            _ => Err(Limit::Strangers),
+            Some((count, (heard, ticket))) if count > own + 1 || is_long(heard) => {
+                Ok(Some((ticket, Limit::Unauthenticated)))
+            }
+            _ => Err(Limit::Unauthenticated),
         }
     }
 
@@ -253,8 +255,8 @@ impl<F> Guard<F> {
     pub(super) fn heard(&mut self, ticket: Ticket, now: Duration) {
         let Some(entry) = self.entries.get_mut(&ticket) else { return };
         let (origin, before) = (entry.origin, entry.phase);
-        if let ConnectionPhase::Stranger { .. } = before {
-            let phase = ConnectionPhase::Stranger { heard: now };
+        if let ConnectionPhase::Unauthenticated { .. } = before {
+            let phase = ConnectionPhase::Unauthenticated { heard: now };
             entry.phase = phase;
             self.unlist(ticket, origin, before);
             self.list(ticket, origin, phase);
@@ -288,15 +290,17 @@ impl<F> Guard<F> {
             ConnectionPhase::Handshake { until } => Some((*ticket, until, Due::Handshake)),
             _ => None,
         });
-        let idle =
-            self.strangers.first().map(|&(heard, ticket)| (ticket, heard + self.limits.stranger_idle, Due::Idle));
+        let idle = self
+            .unauthenticated
+            .first()
+            .map(|&(heard, ticket)| (ticket, heard + self.limits.unauthenticated_idle, Due::Idle));
         [handshake, idle].into_iter().flatten().min_by_key(|(_, at, _)| *at)
     }
 
     /// Frees a file descriptor by evicting the oldest handshake, or else the longest-idle anonymous connection.
     pub(super) fn shed(&mut self) -> Option<F> {
         let oldest = self.handshakes.first().copied();
-        let ticket = oldest.or_else(|| self.strangers.first().map(|&(_, ticket)| ticket))?;
+        let ticket = oldest.or_else(|| self.unauthenticated.first().map(|&(_, ticket)| ticket))?;
         self.leave(ticket)
     }
 
@@ -307,7 +311,7 @@ impl<F> Guard<F> {
     }
 
     pub(super) fn open(&self) -> Open {
-        Open { handshakes: self.handshakes.len(), strangers: self.strangers.len(), known: self.known }
+        Open { handshakes: self.handshakes.len(), unauthenticated: self.unauthenticated.len(), known: self.known }
     }
 
     fn list(&mut self, ticket: Ticket, origin: SourceAddress, phase: ConnectionPhase) {
@@ -317,9 +321,9 @@ impl<F> Guard<F> {
                 held.handshakes.insert(ticket);
                 self.handshakes.insert(ticket);
             }
-            ConnectionPhase::Stranger { heard } => {
-                held.strangers.insert((heard, ticket));
-                self.strangers.insert((heard, ticket));
+            ConnectionPhase::Unauthenticated { heard } => {
+                held.unauthenticated.insert((heard, ticket));
+                self.unauthenticated.insert((heard, ticket));
             }
             ConnectionPhase::Known => {
                 held.known += 1;
@@ -335,9 +339,9 @@ impl<F> Guard<F> {
                 held.handshakes.remove(&ticket);
                 self.handshakes.remove(&ticket);
             }
-            ConnectionPhase::Stranger { heard } => {
-                held.strangers.remove(&(heard, ticket));
-                self.strangers.remove(&(heard, ticket));
+            ConnectionPhase::Unauthenticated { heard } => {
+                held.unauthenticated.remove(&(heard, ticket));
+                self.unauthenticated.remove(&(heard, ticket));
             }
             ConnectionPhase::Known => {
                 held.known -= 1;

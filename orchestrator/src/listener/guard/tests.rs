@@ -12,13 +12,13 @@ fn small() -> Limits {
     Limits {
         connections: 20,
         per_address: 6,
-        strangers: 5,
-        strangers_per_address: 3,
+        unauthenticated: 5,
+        unauthenticated_per_address: 3,
         handshakes: 6,
         handshakes_per_address: 4,
         handshake_deadline: 5 * SECOND,
-        stranger_idle: 8 * SECOND,
-        stranger_yields: 2 * SECOND,
+        unauthenticated_idle: 8 * SECOND,
+        unauthenticated_evictable_after: 2 * SECOND,
     }
 }
 
@@ -67,7 +67,7 @@ fn the_known_have_a_share_of_their_own() {
     for from in 3..=8 {
         arrive(&mut guard, from, 0, 0);
     }
-    assert_eq!(guard.open(), Open { handshakes: 6, strangers: 5, known: 0 });
+    assert_eq!(guard.open(), Open { handshakes: 6, unauthenticated: 5, known: 0 });
     for known in 0..9 {
         let (ticket, _) = arrive(&mut guard, 100 + known, 0, 0);
         assert_eq!(guard.greet(ticket, true, at(0)), Admitted::Stays(None), "{known}");
@@ -82,9 +82,13 @@ fn a_stranger_yields_when_it_is_silent_or_its_address_greedy() {
     let (first, _) = stranger(&mut guard, 1, 1, 0);
     stranger(&mut guard, 1, 2, 0);
     stranger(&mut guard, 1, 3, 0);
-    assert_eq!(stranger(&mut guard, 1, 4, 100).1, Admitted::Refused(Limit::StrangersPerAddress), "none is silent yet");
+    assert_eq!(
+        stranger(&mut guard, 1, 4, 100).1,
+        Admitted::Refused(Limit::UnauthenticatedPerAddress),
+        "none is silent yet"
+    );
     guard.heard(first, at(1_900));
-    let evicted = Evicted { end: 2, limit: Limit::StrangersPerAddress };
+    let evicted = Evicted { end: 2, limit: Limit::UnauthenticatedPerAddress };
     assert_eq!(
         stranger(&mut guard, 1, 5, 2_100).1,
         Admitted::Stays(Some(evicted)),
@@ -93,11 +97,11 @@ fn a_stranger_yields_when_it_is_silent_or_its_address_greedy() {
     stranger(&mut guard, 2, 11, 2_200);
     stranger(&mut guard, 2, 12, 2_200);
     // All places are taken: three by the first address, two by the second.
-    let evicted = Evicted { end: 3, limit: Limit::Strangers };
+    let evicted = Evicted { end: 3, limit: Limit::Unauthenticated };
     assert_eq!(stranger(&mut guard, 3, 21, 2_200).1, Admitted::Stays(Some(evicted)));
     // Two, two and one: none is greedier than the fourth would be by more than one, and the second is heard of.
     guard.heard(first, at(3_000));
-    let evicted = Evicted { end: 5, limit: Limit::Strangers };
+    let evicted = Evicted { end: 5, limit: Limit::Unauthenticated };
     assert_eq!(
         stranger(&mut guard, 4, 31, 3_000).1,
         Admitted::Stays(Some(evicted)),
@@ -238,7 +242,7 @@ impl World {
                         self.open[index].phase = if is_known {
                             ConnectionPhase::Known
                         } else {
-                            ConnectionPhase::Stranger { heard: self.now }
+                            ConnectionPhase::Unauthenticated { heard: self.now }
                         };
                         drop(evicted);
                     }
@@ -249,8 +253,10 @@ impl World {
                 }
             }
             Event::Heard { which } => {
-                let Some(index) = self.pick(which, |p| matches!(p, ConnectionPhase::Stranger { .. })) else { return };
-                self.open[index].phase = ConnectionPhase::Stranger { heard: self.now };
+                let Some(index) = self.pick(which, |p| matches!(p, ConnectionPhase::Unauthenticated { .. })) else {
+                    return;
+                };
+                self.open[index].phase = ConnectionPhase::Unauthenticated { heard: self.now };
                 self.guard.heard(self.open[index].ticket, self.now);
             }
             Event::Leave { which } => {
@@ -270,8 +276,8 @@ impl World {
                 for belief in &self.open {
                     match belief.phase {
                         ConnectionPhase::Handshake { until } => assert!(until > self.now, "too slow and still there"),
-                        ConnectionPhase::Stranger { heard } => {
-                            assert!(heard + small().stranger_idle > self.now, "silent and still there")
+                        ConnectionPhase::Unauthenticated { heard } => {
+                            assert!(heard + small().unauthenticated_idle > self.now, "silent and still there")
                         }
                         ConnectionPhase::Known => {}
                     }
@@ -285,27 +291,27 @@ impl World {
         let limits = small();
         let is = |belief: &Belief, kind: u8| match belief.phase {
             ConnectionPhase::Handshake { .. } => kind == 0,
-            ConnectionPhase::Stranger { .. } => kind == 1,
+            ConnectionPhase::Unauthenticated { .. } => kind == 1,
             ConnectionPhase::Known => kind == 2,
         };
         let open = Open {
             handshakes: self.count(|b| is(b, 0)),
-            strangers: self.count(|b| is(b, 1)),
+            unauthenticated: self.count(|b| is(b, 1)),
             known: self.count(|b| is(b, 2)),
         };
         assert_eq!(self.guard.open(), open, "the books are right");
-        assert!(open.handshakes <= limits.handshakes && open.strangers <= limits.strangers);
+        assert!(open.handshakes <= limits.handshakes && open.unauthenticated <= limits.unauthenticated);
         assert!(open.known <= limits.reserved());
         for from in 0..8 {
             assert!(self.count(|b| b.from == from && is(b, 0)) <= limits.handshakes_per_address);
-            assert!(self.count(|b| b.from == from && is(b, 1)) <= limits.strangers_per_address);
+            assert!(self.count(|b| b.from == from && is(b, 1)) <= limits.unauthenticated_per_address);
             assert!(self.count(|b| b.from == from) <= limits.per_address);
         }
         let origins: Set<u8> = self.open.iter().map(|b| b.from).collect();
         assert_eq!(self.guard.origins.len(), origins.len(), "only origins of open connections are remembered");
         let first = self.open.iter().filter_map(|b| match b.phase {
             ConnectionPhase::Handshake { until } => Some(until),
-            ConnectionPhase::Stranger { heard } => Some(heard + limits.stranger_idle),
+            ConnectionPhase::Unauthenticated { heard } => Some(heard + limits.unauthenticated_idle),
             ConnectionPhase::Known => None,
         });
         assert_eq!(self.guard.next_deadline(), first.min(), "woken in time");

@@ -1,0 +1,123 @@
+//! The agent's end of the control socket: sends each plan, receives the status, and starts the data plane if none runs.
+
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::endpoint::EndpointTable;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::network::plan::{Certificates, NetworkPlan};
+use crate::protocol::{ControlRequest, DataplaneDir, DataplaneStatus, line};
+use crate::publish::publish;
+
+const CONNECT_EVERY: Duration = Duration::from_millis(20);
+/// Pause after a data plane could not be started.
+const START_AGAIN: Duration = Duration::from_secs(1);
+const METRICS_WITHIN: Duration = Duration::from_secs(2);
+const STOP_WITHIN: Duration = Duration::from_secs(20);
+
+type Plans = watch::Receiver<Option<Arc<NetworkPlan>>>;
+
+/// Keeps the data plane supplied, from the first plan on.
+pub async fn run(dir: DataplaneDir, mut plans: Plans, status: watch::Sender<Option<DataplaneStatus>>) {
+    let program = std::env::current_exe().unwrap_or_default();
+    while plans.wait_for(Option::is_some).await.is_ok() {
+        match connect_or_start(&dir, &program).await {
+            Ok(stream) => {
+                // One that keeps closing at once must not be flooded.
+                let pause = sleep(START_AGAIN / 2);
+                let ended = exchange(stream, &program, &mut plans, &status).await;
+                tracing::info!(?ended, "the data plane closed its connection; connecting again");
+                pause.await;
+            }
+            Err(error) => {
+                let failure = format!("cannot start the data plane: {error}; see {}", dir.file("log").display());
+                publish(&status, Some(DataplaneStatus { failure, ..DataplaneStatus::default() }));
+                sleep(START_AGAIN).await;
+            }
+        }
+    }
+}
+
+async fn connect_or_start(dir: &DataplaneDir, program: &Path) -> io::Result<UnixStream> {
+    let connected = async || loop {
+        if let Ok(stream) = UnixStream::connect(dir.socket()).await {
+            break stream;
+        }
+        sleep(CONNECT_EVERY).await;
+    };
+    // A service manager gets time to restart its own: one started from here would end with the agent's unit.
+    let patience = if std::env::var_os("NOTIFY_SOCKET").is_some() { START_AGAIN * 2 } else { CONNECT_EVERY };
+    if let Ok(stream) = timeout(patience, connected()).await {
+        return Ok(stream);
+    }
+    let log = std::fs::File::options().create(true).append(true).mode(0o600).open(dir.file("log"))?;
+    let mut command = dir.command(if program.exists() { program } else { Path::new("/proc/self/exe") });
+    // The join token and the socket to the service manager are the agent's alone.
+    command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET");
+    let mut child = command.stdout(log.try_clone()?).stderr(log).spawn()?;
+    tokio::select! {
+        stream = connected() => Ok(stream),
+        status = child.wait() => Err(io::Error::other(status?.to_string())),
+    }
+}
+
+async fn exchange(
+    mut stream: UnixStream,
+    program: &Path,
+    plans: &mut Plans,
+    status: &watch::Sender<Option<DataplaneStatus>>,
+) -> io::Result<()> {
+    let (incoming, mut outgoing) = stream.split();
+    let send = async {
+        outgoing.write_all(&line(&ControlRequest::Attach { program: program.to_owned() })?).await?;
+        plans.mark_changed();
+        let (mut sent, mut sent_certificates) = (Arc::<EndpointTable>::default(), Certificates::new());
+        while plans.changed().await.is_ok() {
+            let Some(plan) = plans.borrow_and_update().clone() else { continue };
+            // The data plane keeps the certificates that it has, for as long as the table names them.
+            let is_known = sent_certificates == plan.certificates && sent.gateway == plan.table.gateway;
+            sent_certificates = plan.certificates.clone();
+            let certificates = if is_known { Certificates::new() } else { plan.certificates.clone() };
+            let rest = Box::new(NetworkPlan { table: Arc::default(), certificates, ..(*plan).clone() });
+            outgoing.write_all(&line(&ControlRequest::Plan(rest, plan.table.changes_since(&sent)))?).await?;
+            sent = Arc::clone(&plan.table);
+        }
+        Ok(())
+    };
+    let receive = async {
+        let mut lines = BufReader::new(incoming).lines();
+        while let Some(text) = lines.next_line().await? {
+            publish(status, serde_json::from_str(&text)?);
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = send => ended,
+        ended = receive => ended,
+    }
+}
+
+/// Ends the data plane, if one runs, and waits until its ports are free.
+pub async fn stop(dir: &DataplaneDir) -> io::Result<()> {
+    let Ok(mut stream) = UnixStream::connect(dir.socket()).await else { return Ok(()) };
+    stream.write_all(&line(&ControlRequest::Stop)?).await?;
+    // The connection ends or breaks with the process; either will do.
+    let _ = timeout(STOP_WITHIN, stream.read_to_end(&mut Vec::new())).await?;
+    Ok(())
+}
+
+/// The gateway's metrics; empty if it has never had a route.
+pub async fn gateway_metrics(agent_dir: &Path) -> io::Result<String> {
+    let (dir, mut text) = (DataplaneDir::open(agent_dir)?, String::new());
+    let mut stream = UnixStream::connect(dir.socket()).await?;
+    stream.write_all(&line(&ControlRequest::Metrics)?).await?;
+    timeout(METRICS_WITHIN, stream.read_to_string(&mut text)).await??;
+    Ok(text)
+}

@@ -1,0 +1,198 @@
+//! In the data plane: runs the gateway from the plan. A node without routes has neither its threads nor its ports.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use gateway::{Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig};
+use proto::gateway::ServiceRoute;
+use proto::id::ServiceKey;
+use proto::route::LabelRoutes;
+use proto::spec::Protocol;
+
+use crate::dns::zone::Zone;
+use crate::network::forwarder::{GIVE_UP_AFTER, READY_WITHIN, bind};
+use crate::network::plan::NetworkPlan;
+use crate::network::port_holder::{self, UNNAMED};
+use crate::sockets::{Registration, Sockets};
+
+/// Another program's port is taken only when it was free at two looks this far apart: it may just be restarting.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// A certificate is fetched after it is announced. Only a longer wait is a problem.
+const FETCHED_WITHIN: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub struct Ingress {
+    pub gateway: Arc<OnceLock<Gateway>>,
+    access_log: PathBuf,
+    sockets: Sockets,
+    /// By entrypoint.
+    ports: [Option<(u16, Port)>; 2],
+    applied: Option<Arc<NetworkPlan>>,
+    config: GatewayConfig,
+    problems: Vec<String>,
+    incomplete_since: Option<Instant>,
+}
+
+#[derive(Debug)]
+enum Port {
+    Open { _listeners: Vec<Listening>, _registration: Registration },
+    Failed { problem: String, look_at: Instant, was_free: bool },
+}
+
+impl Ingress {
+    pub fn new(access_log: PathBuf, sockets: Sockets) -> Ingress {
+        let (gateway, ports, config, problems) = Default::default();
+        Ingress { gateway, access_log, sockets, ports, applied: None, config, problems, incomplete_since: None }
+    }
+
+    /// Returns what is wrong, a line for each.
+    pub fn follow(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone) -> String {
+        let table = &plan.table.gateway;
+        let gateway = match self.gateway.get() {
+            Some(gateway) => gateway.clone(),
+            None if table.is_empty() => return String::new(),
+            None => match Gateway::start(self.access_log.clone()) {
+                Ok(gateway) => self.gateway.get_or_init(|| gateway).clone(),
+                Err(error) => return format!("the gateway cannot start: {error}"),
+            },
+        };
+        self.update(&gateway, plan, zone);
+        let mut problems = Vec::new();
+        let gives_way = table.settings.labels == LabelRoutes::Auto && table.routes.iter().all(|r| r.route.from_labels);
+        for (entrypoint, number) in
+            Entrypoint::ALL.into_iter().zip([table.settings.http_port, table.settings.https_port])
+        {
+            // The other port must not be a way around the proxy for which the labels were written.
+            let is_left = gives_way && self.ports.iter().any(is_failed) && !is_failed(&self.ports[entrypoint as usize]);
+            let wanted = number.filter(|_| !table.is_empty() && !is_left);
+            problems.extend(self.keep_port(&gateway, entrypoint, wanted, gives_way));
+        }
+        if gives_way && self.ports.iter().any(is_failed) {
+            // The first may have been opened just now, before the second turned out to be in use.
+            self.ports.iter_mut().filter(|port| !is_failed(port)).for_each(|port| *port = None);
+        }
+        let missing = table.certificates.iter().find(|source| !plan.certificates.contains_key(&source.name));
+        self.incomplete_since = missing.map(|_| self.incomplete_since.unwrap_or_else(Instant::now));
+        let overdue = missing.filter(|_| self.incomplete_since.is_some_and(|since| since.elapsed() > FETCHED_WITHIN));
+        problems
+            .extend(overdue.map(|source| format!("certificate `{}` could not be fetched from a server", source.name)));
+        problems.extend(self.problems.iter().take(20).cloned());
+        problems.join("\n")
+    }
+
+    fn update(&mut self, gateway: &Gateway, plan: &Arc<NetworkPlan>, zone: &Zone) {
+        let (before, table) = (self.applied.replace(Arc::clone(plan)), &plan.table.gateway);
+        if before.as_ref().is_some_and(|before| Arc::ptr_eq(before, plan)) {
+            return;
+        } else if before.is_none_or(|before| before.table.gateway != *table || before.certificates != plan.certificates)
+        {
+            self.config = GatewayConfig {
+                settings: table.settings.clone(),
+                routes: table.routes.iter().map(route_config).collect(),
+                certificates: plan.certificates.clone().into_iter().collect(),
+                challenges: table.challenges.clone(),
+            };
+        }
+        let services = table.routes.iter().flat_map(|route| route.auth_services.values().chain([&route.service]));
+        let keys: BTreeMap<String, &ServiceKey> = services.map(|key| (key.to_string(), key)).collect();
+        self.problems = gateway
+            .update(&self.config, |name| keys.get(name).and_then(|key| endpoints(plan, zone, key)).unwrap_or_default());
+    }
+
+    /// With `gives_way`, a port that another program has kept is never taken, not even after a reboot: that may be the
+    /// proxy for which the labels were written, with a login in its own configuration.
+    fn keep_port(
+        &mut self,
+        gateway: &Gateway,
+        entrypoint: Entrypoint,
+        wanted: Option<u16>,
+        gives_way: bool,
+    ) -> Option<String> {
+        let current = self.ports[entrypoint as usize].take().filter(|(number, _)| Some(*number) == wanted);
+        let (number, now) = (wanted?, Instant::now());
+        let failed = |problem, was_free| Port::Failed { problem, look_at: now + LOOK_EVERY, was_free };
+        let port = match current.map(|(_, port)| port) {
+            Some(Port::Failed { problem, look_at, was_free: false }) if now >= look_at => {
+                let is_free = port_holder::socket(number).is_none();
+                if !is_free && let Err(error) = std::fs::write(self.holder_mark(number), "") {
+                    tracing::warn!(%error, "cannot record that another program uses port {number}");
+                }
+                failed(problem, is_free)
+            }
+            Some(port) if !matches!(port, Port::Failed { look_at, .. } if now >= look_at) => port,
+            _ if gives_way && self.holder_mark(number).exists() => failed(
+                format!(
+                    "port {number} is left to {UNNAMED} that has used it; to take it: `ctl gateway settings labels=on`"
+                ),
+                true,
+            ),
+            _ => self
+                .open(gateway, entrypoint, number)
+                .unwrap_or_else(|error| failed(port_problem(entrypoint, number, &error), false)),
+        };
+        match self.ports[entrypoint as usize].insert((number, port)) {
+            (_, Port::Failed { problem, .. }) => Some(problem.clone()),
+            (_, Port::Open { .. }) => None,
+        }
+    }
+
+    /// An empty file that says that another program was the last to use the port.
+    fn holder_mark(&self, number: u16) -> PathBuf {
+        self.access_log.with_file_name(format!("port-{number}-in-use"))
+    }
+
+    fn open(&self, gateway: &Gateway, entrypoint: Entrypoint, number: u16) -> io::Result<Port> {
+        let (sockets, _registration) =
+            self.sockets.open(format!("gateway {number}"), || bind(Protocol::Tcp, None, number..=number))?;
+        let _ = std::fs::remove_file(self.holder_mark(number));
+        let listeners = sockets.into_iter().map(|socket| gateway.listen(entrypoint, socket.into()));
+        Ok(Port::Open { _listeners: listeners.collect::<io::Result<_>>()?, _registration })
+    }
+
+    /// Stops accepting, and waits for the open connections.
+    pub async fn close(self) {
+        drop(self.ports);
+        if let Some(gateway) = self.gateway.get() {
+            gateway.drain().await;
+        }
+    }
+}
+
+fn is_failed(port: &Option<(u16, Port)>) -> bool {
+    matches!(port, Some((_, Port::Failed { .. })))
+}
+
+fn route_config(ServiceRoute { service, route, auth_services }: &ServiceRoute) -> RouteConfig {
+    RouteConfig {
+        project: service.project.to_string(),
+        service: service.to_string(),
+        route: route.clone(),
+        auth_services: auth_services.iter().map(|(url, key)| (url.clone(), key.to_string())).collect(),
+    }
+}
+
+/// Requests wait as long as clients of a published port do.
+fn endpoints(plan: &NetworkPlan, zone: &Zone, key: &ServiceKey) -> Option<Endpoints> {
+    let (service, network) = (zone.service(key)?, &plan.table.services.get(key)?.network);
+    let wait = match (service.is_changing, network.expects_endpoint) {
+        (false, false) => Duration::ZERO,
+        (true, _) => GIVE_UP_AFTER,
+        (false, true) => READY_WITHIN,
+    };
+    Some(Endpoints {
+        ready: service.targets().concat(),
+        lost: network.on_lost_nodes.iter().map(|a| (*a).into()).collect(),
+        wait,
+    })
+}
+
+fn port_problem(entrypoint: Entrypoint, number: u16, error: &io::Error) -> String {
+    if error.kind() != io::ErrorKind::AddrInUse {
+        return format!("port {number} cannot be bound: {error}");
+    }
+    let setting = if entrypoint == Entrypoint::Http { "http-port" } else { "https-port" };
+    format!("port {number} is used by {UNNAMED}; stop that, or move the gateway: `ctl gateway settings {setting}=PORT`")
+}

@@ -1,0 +1,135 @@
+//! The data plane at work: each plan becomes a zone, which the resolver, the forwarder and the kernel's rules follow.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::dns::zone::Zone;
+use crate::ingress::Ingress;
+use crate::network::forwarder::{Dialer, Forwarder, ReturnPath};
+use crate::network::kernel::{self, Kernel};
+use crate::network::plan::NetworkPlan;
+use crate::protocol::DataplaneStatus;
+use crate::publish::publish;
+use crate::resolver::Resolver;
+use crate::sockets::Sockets;
+
+/// How often the kernel is compared with the plan, and an address that could not be bound is tried again.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// How often the host's routes are searched for overlaps.
+const OVERLAPS_EVERY: Duration = Duration::from_secs(10);
+
+/// Serves until `stop`, or after a handover until the last connection has ended. `status` is `None` until the first plan
+/// is in effect. Without `kernel` and `ingress`, only names and ports are served.
+pub async fn serve(
+    mut plans: watch::Receiver<Option<Arc<NetworkPlan>>>,
+    status: watch::Sender<Option<DataplaneStatus>>,
+    kernel: Option<Kernel>,
+    mut ingress: Option<Ingress>,
+    sockets: Sockets,
+    stop: CancellationToken,
+) {
+    let (zone, return_path) = (watch::Sender::default(), watch::Sender::default());
+    let mut resolver = Resolver::new(zone.subscribe(), sockets.clone(), stop.clone());
+    let mut forwarder =
+        Forwarder::new(zone.subscribe(), Dialer(return_path.subscribe()), sockets.clone(), stop.clone());
+    let kernel = kernel.map(|kernel| Arc::new(Mutex::new(kernel)));
+    let mut rules =
+        Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None, overlap: None };
+    let mut current: Option<Arc<NetworkPlan>> = None;
+    loop {
+        let latest = plans.borrow_and_update().clone();
+        if let Some(plan) = latest {
+            let before = current.replace(Arc::clone(&plan));
+            if before.as_ref().is_some_and(|before| before.node != plan.node) {
+                zone.send_replace(Arc::default());
+            }
+            if before.is_none_or(|before| !Arc::ptr_eq(&before, &plan)) {
+                // In place: readers only borrow the zone.
+                zone.send_modify(|zone| plan.update_zone(Arc::make_mut(zone)));
+            }
+            let zone = Arc::clone(&zone.borrow());
+            // Rules before ports: a successor must not accept clients before it can pass their addresses on.
+            let mut now = rules.reconcile(&plan, Arc::clone(&zone)).await;
+            if let Err(failure) = resolver.follow(&plan) {
+                now.failure = failure;
+            }
+            now.forwards = forwarder.adjust(&plan.forwards).await;
+            // Before the status confirms this table: a draining task is stopped on that word.
+            now.gateway_problem = ingress.as_mut().map(|ingress| ingress.follow(&plan, &zone)).unwrap_or_default();
+            sockets.close_unclaimed();
+            publish(&status, Some(now));
+        }
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => break,
+            () = sockets.handed_over.cancelled() => break,
+            Ok(()) = plans.changed() => {}
+            () = tokio::time::sleep(CHECK_EVERY) => {}
+        }
+    }
+    let requests = async { stop.run_until_cancelled(ingress?.close()).await };
+    tokio::join!(resolver.close(), forwarder.close(), requests);
+}
+
+/// The kernel's part of the work, and what is reported of it.
+struct Rules {
+    kernel: Option<Arc<Mutex<Kernel>>>,
+    return_path: watch::Sender<Option<ReturnPath>>,
+    status: DataplaneStatus,
+    repairs: u64,
+    overlaps_at: Option<Instant>,
+    overlap: Option<String>,
+}
+
+impl Rules {
+    async fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: Arc<Zone>) -> DataplaneStatus {
+        let Some(kernel) = self.kernel.clone() else {
+            return DataplaneStatus { endpoints: plan.table.revision, ..DataplaneStatus::default() };
+        };
+        let (mut kernel, wanted) = (kernel.lock_owned().await, Arc::clone(plan));
+        let work = tokio::task::spawn_blocking(move || kernel.reconcile(&wanted, &zone));
+        let outcome = work.await.unwrap_or_else(|panic| Err(panic.into()));
+        if outcome.is_ok() {
+            self.status.endpoints = plan.table.revision;
+        }
+        match outcome {
+            Ok(Some(done)) => self.loaded(plan, &done),
+            // The last attempt may have failed because the bridge was going. Only a new task brings it back.
+            Ok(None) => self.status.failure.clear(),
+            Err(error) => {
+                let failure = kernel::advice(&error);
+                if failure != self.status.failure {
+                    tracing::error!("{failure}");
+                }
+                self.status.failure = failure;
+            }
+        }
+        self.status.clone()
+    }
+
+    fn loaded(&mut self, plan: &NetworkPlan, done: &kernel::Reconciled) {
+        let known = plan.tasks.iter().filter(|(_, task)| plan.table.services.contains_key(&task.service));
+        self.status.tasks = known.map(|(id, _)| *id).collect();
+        self.status.paused.clone_from(&plan.paused);
+        self.status.failure.clear();
+        self.status.tunnelled = plan.table.ranges.zip(done.tunnel_mtu);
+        if !done.repaired.is_empty() {
+            self.repairs += 1;
+            let (what, count) = (done.repaired.join(" and "), self.repairs);
+            self.status.repair = format!("another program changed the node's {what}; restored them (repair {count})");
+            tracing::warn!("{}", self.status.repair);
+        }
+        if self.overlaps_at.is_none_or(|at| at.elapsed() >= OVERLAPS_EVERY) {
+            self.overlaps_at = Some(Instant::now());
+            self.overlap = kernel::overlap(plan, done.bridge_index);
+        }
+        self.status.warning = done.overlay_problem.clone().or_else(|| self.overlap.clone()).unwrap_or_default();
+        let ipv6 = plan.interfaces.iter().flatten().filter(|(_, i)| i.ipv6).map(|(at, i)| (*at, i.pid)).collect();
+        let path = ReturnPath { containers: plan.containers(), bridge_index: done.bridge_index, ipv6 };
+        publish(&self.return_path, Some(path));
+    }
+}

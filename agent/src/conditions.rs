@@ -1,0 +1,50 @@
+//! Combines what the worker, the data plane and the self-test report into the node's conditions.
+
+use agent_dataplane::network::port_holder;
+use agent_dataplane::protocol::DataplaneStatus;
+use agent_dataplane::publish::publish;
+use proto::node::NodeConditions;
+use tokio::sync::watch;
+
+use crate::host_checks::HostProblems;
+use crate::view::View;
+
+/// Publishes the conditions whenever a source changes, until all sources end.
+pub(crate) async fn keep(
+    mut view: watch::Receiver<View>,
+    mut dataplane: watch::Receiver<Option<DataplaneStatus>>,
+    mut firewall_problem: watch::Receiver<String>,
+    mut host: watch::Receiver<HostProblems>,
+    conditions: watch::Sender<NodeConditions>,
+) {
+    let first_of = |one: String, other: String| if one.is_empty() { other } else { one };
+    let (mut reported, mut gateway_problem) = (String::new(), String::new());
+    loop {
+        let of_worker = view.borrow_and_update().conditions.clone();
+        let status = dataplane.borrow_and_update().clone().unwrap_or_default();
+        let of_host = host.borrow_and_update().clone();
+        if reported != status.gateway_problem {
+            reported.clone_from(&status.gateway_problem);
+            let named = tokio::task::spawn_blocking(move || port_holder::named(&status.gateway_problem)).await;
+            gateway_problem = named.unwrap_or_else(|_| reported.clone());
+        }
+        let now = NodeConditions {
+            engine_problem: first_of(first_of(of_worker.engine_problem, of_host.engine), status.failure),
+            disk_problem: of_host.disk,
+            certificate_problem: of_host.certificate,
+            network_problem: first_of(firewall_problem.borrow_and_update().clone(), status.warning),
+            network_repair: status.repair,
+            gateway_problem: gateway_problem.clone(),
+            forwards: status.forwards,
+            ..of_worker
+        };
+        publish(&conditions, now);
+        tokio::select! {
+            Ok(()) = view.changed() => {}
+            Ok(()) = dataplane.changed() => {}
+            Ok(()) = host.changed() => {}
+            Ok(()) = firewall_problem.changed() => {}
+            else => return,
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The agent's composition root: connects its parts and starts them.
+//!
+//! # Flow
+//! ```text
+//! server <=> session -- assignments --> worker <=> Docker
+//!            session <- task statuses - worker
+//!                                       worker -- view --> network, streams, conditions
+//!            session -- assignments, endpoints ----------> network <=> data plane
+//!            session -- stream requests -----------------> streams <=> containers
+//!            session <- conditions <---------------------- worker, network, host checks
+//! ```
+//! Assignments and endpoints start from the ledger, so everything that can work without a server does. On `stop` the
+//! containers keep running. A task that ends by itself stops the agent with an error.
+
+mod network;
+mod tasks;
+
+use std::sync::Arc;
+
+use agent_dataplane::fence::Fence;
+use agent_dataplane::network::kernel;
+use agent_dataplane::protocol::DataplaneDir;
+use futures_util::future::BoxFuture;
+use proto::assignment::AssignmentSet;
+use proto::endpoint::EndpointTable;
+use proto::id::NodeId;
+use proto::node::NodeConditions;
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::clock::Clock;
+use crate::config::{AgentError, Config};
+use crate::files::{BlobSource, Files};
+use crate::halt::stop_all;
+use crate::history::{NodeHistory, Sampler};
+use crate::images::garbage_collection::{self, OwnImages};
+use crate::ledger::Ledger;
+use crate::link::{Host, Link, ServerAddress, ServerBlobs};
+use crate::log_streams::LogStreams;
+use crate::reporter::Reporter;
+use crate::runtime::ContainerRuntime;
+use crate::runtime::docker::DockerRuntime;
+use crate::session::Session;
+use crate::streams::{StreamRequest, Streams};
+use crate::view::View;
+use crate::worker::{self, Parts};
+use crate::{conditions, host_checks, identity};
+use network::Network;
+use tasks::Tasks;
+
+/// The running agent. It is boxed so that its code is compiled here, and not again in each crate that awaits it.
+pub type Running = BoxFuture<'static, Result<(), AgentError>>;
+
+/// Runs the agent until `stop`. Containers keep running afterwards.
+pub fn run(config: Config, stop: CancellationToken) -> Running {
+    Box::pin(async move {
+        let runtime = Arc::new(DockerRuntime::allowing(&config.docker, config.allow.clone()));
+        kernel::check_host().map_err(AgentError::UnsupportedHost)?;
+        run_with(config, runtime, Clock::real(), Mode::Host, stop).await
+    })
+}
+
+/// Runs a node on any runtime and clock, for tests. Serves names and ports itself, and leaves the kernel alone.
+pub fn run_on(config: Config, runtime: Arc<dyn ContainerRuntime>, clock: Clock, stop: CancellationToken) -> Running {
+    Box::pin(run_with(config, runtime, clock, Mode::Embedded, stop))
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    /// The data plane is a process of its own, and the host is checked and sampled.
+    Host,
+    Embedded,
+}
+
+/// What most parts of the agent read.
+struct Node {
+    id: NodeId,
+    mode: Mode,
+    runtime: Arc<dyn ContainerRuntime>,
+    ledger: Arc<Ledger>,
+    link: Link,
+    blobs: Arc<dyn BlobSource>,
+    /// Written by the session.
+    sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
+    /// Written by the session.
+    endpoints: watch::Receiver<Arc<EndpointTable>>,
+    /// Written by the worker.
+    views: watch::Receiver<View>,
+}
+
+async fn run_with(
+    config: Config,
+    runtime: Arc<dyn ContainerRuntime>,
+    clock: Clock,
+    mode: Mode,
+    stop: CancellationToken,
+) -> Result<(), AgentError> {
+    let ledger = Arc::new(Ledger::open(&config.data_dir)?);
+    let id = ledger.node_id()?;
+    let _fence = Fence::of(&config.data_dir).watch();
+    let set = ledger.assignments()?.whole().map(Arc::new);
+    let table = ledger.endpoints()?.whole().unwrap_or_default();
+    let memory = ledger.restore_memory(set.as_deref(), table.highest_incarnation(id), clock)?;
+    let mut tasks = Tasks::new(stop.clone());
+    let link = open_link(&config.server, &ledger, id, &stop, &mut tasks).await?;
+    let blobs = Arc::new(ServerBlobs { link: link.clone(), node: id });
+    let files = Arc::new(Files::open(&config.data_dir, blobs.clone())?);
+    tracing::info!(node = %id, tasks = set.as_ref().map_or(0, |s| s.tasks.len()), "starting the agent");
+
+    let (sets_tx, sets) = watch::channel(set);
+    let (endpoints_tx, endpoints) = watch::channel(Arc::new(table));
+    let (views_tx, views) = watch::channel(View::default());
+    let (deregistrations_tx, deregistrations) = watch::channel(None);
+    let node = Node { id, mode, runtime, ledger, link, blobs, sets, endpoints, views };
+    let reporter = Reporter::default();
+
+    let network = network::start(&node, &config, &mut tasks)?;
+    let conditions = node.start_conditions(&network, &mut tasks);
+    let (history, streams) = node.start_streams(&config, &mut tasks);
+    node.start_image_collection(&config, &mut tasks);
+    let session = Session {
+        link: node.link.clone(),
+        node: id,
+        labels: config.labels,
+        advertised: network.advertised,
+        dataplane: network.status,
+        deregistrations: deregistrations_tx,
+        servers: node.ledger.servers()?,
+        ledger: Arc::clone(&node.ledger),
+        accepted: sets_tx,
+        endpoints: endpoints_tx,
+        reporter: reporter.clone(),
+        conditions,
+        view: node.views.clone(),
+        logs: LogStreams::new(Arc::clone(&node.runtime), node.link.clone()),
+        streams,
+    };
+    tasks.spawn_graceful("session", |stop| session.run(stop));
+    let parts = Parts {
+        runtime: Arc::clone(&node.runtime),
+        history,
+        files,
+        ledger: Arc::clone(&node.ledger),
+        reporter,
+        clock,
+        accepted: node.sets.clone(),
+        view: views_tx,
+        connections: network.connections,
+        deregistrations,
+        gate: network.gate,
+        watchdog: config.watchdog,
+        halt: config.halt.clone(),
+    };
+    let ended = tasks.supervise(worker::run(parts, memory, stop)).await;
+
+    if config.halt.is_cancelled() {
+        node.halt(&config.data_dir, tasks).await?;
+    } else {
+        tasks.stop().await;
+    }
+    ended.map_err(AgentError::TaskEnded)
+}
+
+/// Finds the way to a server, and starts the task that keeps this node's certificate valid.
+async fn open_link(
+    server: &ServerAddress,
+    ledger: &Arc<Ledger>,
+    node: NodeId,
+    stop: &CancellationToken,
+    tasks: &mut Tasks,
+) -> Result<Link, AgentError> {
+    match server {
+        ServerAddress::Unix(path) => {
+            let host = Arc::new(Host::new(path.clone()));
+            let join = |stop| identity::join_others(Arc::clone(&host), Arc::clone(ledger), node, stop);
+            tasks.spawn_graceful("certificate renewal", join);
+            Ok(Link::Host(host))
+        }
+        ServerAddress::Join(join) => {
+            let known = identity::establish(join, ledger, node, stop).await?;
+            let link = known.link();
+            tasks.spawn_graceful("certificate renewal", |stop| known.keep(stop));
+            Ok(link)
+        }
+    }
+}
+
+impl Node {
+    /// Combines what the worker, the network and the host checks find into the conditions that the session reports.
+    fn start_conditions(&self, network: &Network, tasks: &mut Tasks) -> watch::Receiver<NodeConditions> {
+        let (problems_tx, problems) = watch::channel(Default::default());
+        let (conditions_tx, conditions) = watch::channel(NodeConditions::default());
+        if self.mode == Mode::Host {
+            tasks.spawn(
+                "host checks",
+                host_checks::run(Arc::clone(&self.runtime), Arc::clone(&self.ledger), problems_tx),
+            );
+        }
+        let (status, firewall) = (network.status.clone(), network.firewall_problem.clone());
+        tasks.spawn("conditions", conditions::keep(self.views.clone(), status, firewall, problems, conditions_tx));
+        conditions
+    }
+
+    /// Serves `exec`, `cp` and the like on the session's request, and samples the usage that `top` asks for.
+    fn start_streams(&self, config: &Config, tasks: &mut Tasks) -> (NodeHistory, mpsc::UnboundedSender<StreamRequest>) {
+        let history = self.runtime.access().map(|_| NodeHistory::of(&config.data_dir)).unwrap_or_default();
+        let sampler = Sampler { history: history.clone(), sets: self.sets.clone(), views: self.views.clone() };
+        if self.mode == Mode::Host {
+            tasks.spawn("usage sampler", sampler.clone().run());
+        }
+        let streams = Streams {
+            sampler,
+            data_dir: config.data_dir.clone(),
+            runtime: Arc::clone(&self.runtime),
+            link: self.link.clone(),
+            sets: self.sets.clone(),
+            views: self.views.clone(),
+        };
+        let (requests_tx, requests) = mpsc::unbounded_channel();
+        tasks.spawn_graceful("streams", |stop| streams.run(requests, stop));
+        (history, requests_tx)
+    }
+
+    fn start_image_collection(&self, config: &Config, tasks: &mut Tasks) {
+        let (own, runtime, link) = (OwnImages::of(&config.data_dir), Arc::clone(&self.runtime), self.link.clone());
+        tasks.spawn_graceful("image collection", |stop| garbage_collection::keep(own, runtime, link, self.id, stop));
+    }
+
+    /// Stops the containers while DNS still answers them, then the agent's tasks, then the data plane.
+    async fn halt(&self, data_dir: &std::path::Path, tasks: Tasks) -> Result<(), AgentError> {
+        let set = self.sets.borrow().clone();
+        let stopped = match set {
+            Some(set) => stop_all(Arc::clone(&self.runtime), &set, false).await,
+            None => Ok(()),
+        };
+        tasks.stop().await;
+        let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
+        agent_dataplane::client::stop(&dir).await.map_err(AgentError::Dataplane)?;
+        Ok(stopped?)
+    }
+}

@@ -1,0 +1,61 @@
+//! Connects the tasks that turn assignments and endpoints into a plan, and keep the data plane on that plan.
+//!
+//! ```text
+//! assignments, view ---> containers -- interfaces ---+
+//! endpoints -----------> certificates ---------------+
+//! assignments, view, endpoints ----------------------+--> planner -- plans -+-> data plane --> status
+//! endpoints -----------> key_rotation --> advertised                        +-> self_test ---> firewall_problem
+//! ```
+
+use std::sync::Arc;
+
+use agent_dataplane::network::connections::Connections;
+use agent_dataplane::network::wireguard::keys::Keys;
+use agent_dataplane::protocol::{DataplaneDir, DataplaneStatus};
+use agent_dataplane::sockets::Sockets;
+use agent_dataplane::{client, server};
+use tokio::sync::watch;
+
+use super::tasks::Tasks;
+use super::{Mode, Node};
+use crate::config::{AgentError, Config};
+use crate::dataplane::gate::NetworkGate;
+use crate::dataplane::{certificates, containers, key_rotation, planner};
+use crate::fingerprint::Advertised;
+use crate::self_test;
+
+/// What the network's tasks tell the rest of the agent.
+pub(super) struct Network {
+    pub(super) status: watch::Receiver<Option<DataplaneStatus>>,
+    pub(super) firewall_problem: watch::Receiver<String>,
+    pub(super) advertised: watch::Receiver<Advertised>,
+    pub(super) connections: Connections,
+    pub(super) gate: NetworkGate,
+}
+
+pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<Network, AgentError> {
+    let (sets, views, endpoints) = (|| node.sets.clone(), || node.views.clone(), || node.endpoints.clone());
+    let (interfaces_tx, interfaces) = watch::channel(None);
+    let (pems_tx, pems) = watch::channel(Default::default());
+    let (plans_tx, plans) = watch::channel(None);
+    let (status_tx, status) = watch::channel(None);
+    let (firewall_problem_tx, firewall_problem) = watch::channel(String::new());
+    let (advertised_tx, advertised) = watch::channel(config.advertised.clone());
+    let (connections, mut gate) = (Connections::default(), NetworkGate::default());
+
+    tasks.spawn("network planner", planner::run(sets(), endpoints(), views(), interfaces, pems, plans_tx));
+    if node.mode == Mode::Embedded {
+        tasks
+            .spawn_graceful("data plane", |stop| server::serve(plans, status_tx, None, None, Sockets::default(), stop));
+    } else {
+        let dir = DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane)?;
+        gate = NetworkGate(Some(status.clone()));
+        tasks.spawn("certificate fetcher", certificates::fetch(endpoints(), Arc::clone(&node.blobs), pems_tx));
+        tasks.spawn("key rotation", key_rotation::start(Keys::in_dir(dir.path()), node.id, endpoints(), advertised_tx));
+        tasks.spawn("data plane client", client::run(dir, plans.clone(), status_tx));
+        tasks.spawn("namespace setup", containers::set_up(sets(), views(), status.clone(), interfaces_tx));
+        tasks.spawn("drain watcher", containers::watch_clients(sets(), views(), connections.clone()));
+        tasks.spawn("firewall test", self_test::run(plans, firewall_problem_tx));
+    }
+    Ok(Network { status, firewall_problem, advertised, connections, gate })
+}

@@ -1,0 +1,198 @@
+//! Loads Compose files into a typed project. Unsupported keys are rejected with their name and position.
+//!
+//! Pure except for `files`: contents come through `Sources`, and the environment is an argument. Never contacts a
+//! server. Called by `ctl apply`, `plan`, `check`, `config` and `dev`. `lower/keys` lists the unsupported keys.
+
+mod assemble;
+mod canonical;
+mod check;
+mod context;
+mod dotenv;
+mod encoding;
+mod files;
+mod interpolate;
+mod lower;
+mod parse;
+mod problem;
+mod project;
+mod source;
+mod spans;
+mod suggest;
+mod tree;
+mod typography;
+mod words;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use proto_model::build::BuildSpec;
+use proto_model::id::{BlobDigest, ProjectName, ServiceName};
+use proto_model::spec::{BlobKind, ProjectSpec};
+use zeroize::Zeroizing;
+
+pub use canonical::{Config, Document, config};
+pub use check::{CheckReport, KeyReport, KeyVerdict, Support, check};
+pub use files::{Disk, ENV_FILES_VARIABLE, chosen};
+pub use problem::{Notice, Position, Problem};
+pub use spans::Spans;
+pub use words::split_command;
+
+use context::Context;
+
+/// File access: the disk in production, a map in tests.
+pub trait Sources {
+    fn read(&self, path: &Path, max_bytes: usize) -> Result<Vec<u8>, ReadError>;
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    #[error("there is no such file")]
+    NotFound,
+    /// It is a directory, a socket or the like.
+    #[error("it is not a file")]
+    NotAFile,
+    #[error("it has more than {max_bytes} bytes")]
+    TooLarge { max_bytes: usize },
+    /// Any other OS error.
+    #[error("{0}")]
+    Other(String),
+}
+
+/// The manifest to load.
+#[derive(Debug, Clone)]
+pub enum Input {
+    /// A file, relative to the working directory. Paths in it are relative to its own directory.
+    File(PathBuf),
+    /// Text such as standard input. Paths in it are relative to the working directory.
+    Text {
+        /// The name in messages, such as `-`.
+        name: String,
+        bytes: Vec<u8>,
+    },
+}
+
+/// The inputs of `load`. `Debug` hides the environment's values.
+#[derive(Clone)]
+pub struct LoadOptions {
+    /// One or more Compose files, merged in order; later ones override earlier ones.
+    pub inputs: Vec<Input>,
+    /// Active profiles. If empty, `COMPOSE_PROFILES` applies. `*` activates all.
+    pub profiles: Vec<String>,
+    /// The project name from `-p`.
+    pub project_name: Option<String>,
+    /// The process environment. It wins over `.env`.
+    pub env: BTreeMap<String, String>,
+    /// Must be absolute.
+    pub working_dir: PathBuf,
+}
+
+impl fmt::Debug for LoadOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoadOptions")
+            .field("inputs", &self.inputs)
+            .field("profiles", &self.profiles)
+            .field("project_name", &self.project_name)
+            .field("env", &format_args!("{} variables", self.env.len()))
+            .field("working_dir", &self.working_dir)
+            .finish()
+    }
+}
+
+/// A loaded project. Before it is sent, configs and secrets must be uploaded and images built.
+#[derive(Debug, Clone)]
+pub struct Loaded {
+    /// The project. Digests of configs and secrets are empty: see `with_digests`.
+    pub spec: ProjectSpec,
+    /// Contents of the configs and secrets that services use.
+    pub blobs: Vec<Blob>,
+    /// The images to build, by service.
+    pub builds: BTreeMap<ServiceName, BuildSpec>,
+    /// Warnings and notes, sorted by position.
+    pub notices: Vec<Notice>,
+    /// The source position of each field, to locate errors that the server reports.
+    pub spans: Spans,
+}
+
+/// The content of a config or a secret. Wiped from memory when dropped, never shown.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Blob {
+    pub kind: BlobKind,
+    /// Key under `configs:` or `secrets:`.
+    pub name: String,
+    pub content: Zeroizing<Vec<u8>>,
+}
+
+impl fmt::Debug for Blob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Blob({:?} {}, {} bytes)", self.kind, self.name, self.content.len())
+    }
+}
+
+/// A blob that has no digest yet.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the {kind} `{name}` was not uploaded: its digest is missing", kind = kind_word(*.kind))]
+pub struct MissingDigest {
+    pub kind: BlobKind,
+    pub name: String,
+}
+
+fn kind_word(kind: BlobKind) -> &'static str {
+    match kind {
+        BlobKind::Config => "config",
+        BlobKind::Secret => "secret",
+    }
+}
+
+impl Loaded {
+    /// The project with each config's and secret's digest, as the server returned them for the uploaded blobs.
+    pub fn with_digests(
+        &self,
+        digests: &BTreeMap<(BlobKind, String), BlobDigest>,
+    ) -> Result<ProjectSpec, MissingDigest> {
+        let mut spec = self.spec.clone();
+        let digest = |kind, name: &String| {
+            digests.get(&(kind, name.clone())).cloned().ok_or(MissingDigest { kind, name: name.clone() })
+        };
+        for secret in spec.services.values_mut().flat_map(|s| &mut s.routes).flat_map(|route| &mut route.certificate) {
+            secret.digest = digest(BlobKind::Secret, &secret.name)?.0;
+        }
+        for service in spec.services.values_mut().filter(|s| !s.container.files.is_empty()) {
+            for file in &mut Arc::make_mut(&mut service.container).files {
+                file.digest = digest(file.kind, &file.name)?;
+            }
+        }
+        Ok(spec)
+    }
+}
+
+/// Loads a manifest. On failure returns up to 100 errors sorted by position, plus a count of the rest.
+pub fn load(options: &LoadOptions, sources: &dyn Sources) -> Result<Loaded, Vec<Problem>> {
+    let mut cx = Context::new(sources);
+    let assembled = assemble::assemble(options, &mut cx);
+    let lowered = assembled.as_ref().and_then(|a| lower::lower(&a.root, &mut cx, a.name.as_ref()));
+    let files = cx.names();
+    let (problems, notices) = cx.finish();
+    match (assembled, lowered) {
+        (Some(assembled), Some((spec, blobs, builds))) if problems.is_empty() => {
+            Ok(Loaded { spec, blobs, builds, notices, spans: Spans::of(&assembled.root, files) })
+        }
+        _ if !problems.is_empty() => Err(problems),
+        _ => Err(vec![nameless(files.first().cloned().unwrap_or_default())]),
+    }
+}
+
+/// The manifest's project name, if its files are readable. Does not validate the manifest.
+pub fn name(options: &LoadOptions, sources: &dyn Sources) -> Option<ProjectName> {
+    assemble::name(options, &mut Context::new(sources))
+}
+
+/// The error for an otherwise valid manifest without a project name.
+fn nameless(file: Arc<str>) -> Problem {
+    let hint = Some(project::HINT.to_owned());
+    Problem { path: file.to_string(), line: 0, col: 0, message: "the project has no name".into(), hint }
+}

@@ -1,0 +1,165 @@
+//! Merges `env_file` with `environment`, and `label_file` with `labels` (Compose Specification, section 05).
+//!
+//! Values never appear in messages. Called by `service`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use proto_model::limits::MANIFEST_MAX_BYTES;
+
+use super::super::project::host_path;
+use super::super::tree::{Mark, Value, shorten};
+use super::super::{ReadError, dotenv};
+use crate::context::{Context, Field, Fields};
+
+/// Variables by name; `None` if listed without a value and not set in ctl's environment.
+pub type Written = BTreeMap<String, Option<String>>;
+
+/// A service's variables: the env files in order, overridden by `environment`, whose values the files may reference. A
+/// name without a value takes it from ctl's environment.
+pub fn resolved(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Written {
+    let files = keys.take("env_file").map(|f| env_files(cx, &f)).unwrap_or_default();
+    let own = keys.take("environment").map(|f| written(cx, &f)).unwrap_or_default();
+    let mut variables = BTreeMap::new();
+    for file in files {
+        let more = read(cx, "env_file", &file, &own, &variables);
+        variables.extend(more);
+    }
+    let mut variables: Written = variables.into_iter().map(|(name, value)| (name, Some(value))).collect();
+    variables.extend(own);
+    variables
+}
+
+/// The variables to set, and the names without any value, which are unset even if the image has them, as in Compose.
+pub fn environment(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> (BTreeMap<String, String>, BTreeSet<String>) {
+    let mut variables = resolved(cx, keys);
+    let unset = variables.extract_if(.., |_, value| value.is_none()).map(|(name, _)| name).collect();
+    (variables.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(), unset)
+}
+
+fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
+    let mut variables = Written::new();
+    for (name, value, at) in cx.pairs(field) {
+        if !proto_model::syntax::is_variable(&name) {
+            cx.problem(at, format!("`{}`: `{}` is not the name of a variable", field.path, shorten(&name)), "");
+            continue;
+        }
+        let value = value.or_else(|| cx.variable(at, &name));
+        if value.is_none() {
+            let name = shorten(&name);
+            cx.remark(
+                at,
+                format!("the variable `{name}` has no value: it is unset in the container, even if the image sets it"),
+            );
+        }
+        variables.insert(name, value);
+    }
+    variables
+}
+
+/// The labels of a service: label files in order, then `labels`.
+pub fn labels(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, String> {
+    let mut labels = BTreeMap::new();
+    if let Some(field) = keys.take("label_file") {
+        let items = match field.node.value {
+            Value::Scalar(_) => vec![field.clone()],
+            _ => cx.list_or(&field, "a path or a list").unwrap_or_default(),
+        };
+        for item in items {
+            let Some(file) = cx.filled_text(&item).and_then(|text| named(cx, text, item.node.at)) else { continue };
+            for (name, value) in read(cx, "label_file", &file, &Written::new(), &labels) {
+                match name.starts_with("wherry.") {
+                    true => cx.reserved_label(item.node.at, &name),
+                    false => _ = labels.insert(name, value),
+                }
+            }
+        }
+    }
+    labels.extend(keys.take("labels").map(|f| cx.labels(&f)).unwrap_or_default());
+    labels
+}
+
+struct EnvFile {
+    written: String,
+    path: PathBuf,
+    at: Mark,
+    required: bool,
+    raw: bool,
+}
+
+fn env_files(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<EnvFile> {
+    match field.node.value {
+        Value::Scalar(_) => env_file(cx, field).into_iter().collect(),
+        Value::List(_) => cx.list(field).unwrap_or_default().iter().filter_map(|item| env_file(cx, item)).collect(),
+        _ => {
+            cx.mismatch(field, "a path or a list");
+            Vec::new()
+        }
+    }
+}
+
+fn env_file(cx: &mut Context<'_>, field: &Field<'_>) -> Option<EnvFile> {
+    if let Value::Scalar(_) = field.node.value {
+        let text = cx.filled_text(field)?;
+        return named(cx, text, field.node.at);
+    }
+    let mut keys = cx.map_or(field, "a path or a map")?;
+    let (path, required, format) = (keys.take("path"), keys.take("required"), keys.take("format"));
+    keys.finish(cx, &[]);
+    let Some(path) = path else {
+        cx.problem(field.at, format!("`{}` has no `path`", field.path), "write `path: FILE`");
+        return None;
+    };
+    let text = cx.filled_text(&path)?;
+    let mut file = named(cx, text, path.node.at)?;
+    file.required = required.and_then(|f| cx.boolean(&f)).unwrap_or(true);
+    file.raw = match &format {
+        None => false,
+        Some(format) if cx.text(format)? == "raw" => true,
+        Some(format) => {
+            cx.problem(
+                format.node.at,
+                format!("`{}` supports only `raw`", format.path),
+                "remove it for the format of Compose",
+            );
+            false
+        }
+    };
+    Some(file)
+}
+
+fn named(cx: &mut Context<'_>, text: &str, at: Mark) -> Option<EnvFile> {
+    match host_path(cx, at, text) {
+        Ok(path) => Some(EnvFile { written: text.to_owned(), path, at, required: true, raw: false }),
+        Err(why) => {
+            cx.problem(at, why, "");
+            None
+        }
+    }
+}
+
+/// Reads an env file. Interpolation looks in ctl's environment, then in the service's `own`, then in `earlier`.
+fn read(
+    cx: &mut Context<'_>,
+    key: &str,
+    file: &EnvFile,
+    own: &Written,
+    earlier: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    match cx.sources.read(&file.path, MANIFEST_MAX_BYTES) {
+        Ok(bytes) => {
+            let env = cx.env(file.at);
+            let outer = |name: &str| env.get(name).or_else(|| own.get(name)?.as_ref()).cloned();
+            dotenv::variables(cx, &file.written, &bytes, file.raw, &outer, earlier)
+        }
+        Err(ReadError::NotFound) if !file.required => BTreeMap::new(),
+        Err(e) => {
+            let hint = match (&e, key) {
+                (ReadError::NotFound, "env_file") => "write it, or `required: false` beside its `path`",
+                _ => "",
+            };
+            cx.problem(file.at, format!("{key} `{}`: {e}", shorten(&file.written)), hint);
+            BTreeMap::new()
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Lowering: validates the merged YAML tree and converts it to a `ProjectSpec`, with one module per group of keys.
+//!
+//! Reads files only through `Sources`. Called by `load`.
+
+mod across;
+mod blobs;
+mod build;
+mod depends;
+mod deploy;
+mod devices;
+pub mod environment;
+mod extension;
+mod health;
+mod hooks;
+mod images;
+mod isolation;
+mod kernel;
+pub mod keys;
+mod model;
+mod naming;
+mod network_mode;
+mod networks;
+mod placement;
+pub mod ports;
+mod pre_start;
+mod proxy_labels;
+mod restart;
+mod routes;
+mod service;
+mod update;
+mod volume_specs;
+mod volumes;
+mod volumes_from;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::build::BuildSpec;
+use proto_model::id::{ProjectName, ServiceName};
+use proto_model::limits::SERVICES_PER_PROJECT_MAX;
+use proto_model::spec::{BlobKind, ProjectSpec};
+use proto_model::syntax::is_docker_name;
+
+use super::Blob;
+use super::tree::{Mark, Node, Value, shorten};
+use crate::context::{Context, Field, Fields};
+use model::{Declared, Service};
+
+/// The project spec, the contents of its configs and secrets, and the images to build.
+pub type Lowered = (ProjectSpec, Vec<Blob>, BTreeMap<ServiceName, BuildSpec>);
+
+/// Converts a document to a spec; `None` without a project name. The result is valid only if `cx` has no errors.
+pub fn lower(root: &Node, cx: &mut Context<'_>, project: Option<&ProjectName>) -> Option<Lowered> {
+    let whole = Field { path: String::new(), at: root.at, node: root };
+    let mut top = cx.map(&whole)?;
+    top.take("name");
+    if let Some(version) = top.take("version") {
+        cx.notice(version.at, "`version` has no meaning any more and can be removed");
+    }
+    refuse_extension(&mut top, cx);
+    let sections = Sections {
+        services: top.take("services"),
+        volumes: top.take("volumes"),
+        networks: top.take("networks"),
+        configs: top.take("configs"),
+        secrets: top.take("secrets"),
+    };
+    let is_listed = top.has("services");
+    top.finish(cx, keys::TOP);
+    lower_sections(&sections, is_listed, root, cx, project)
+}
+
+struct Sections<'a> {
+    services: Option<Field<'a>>,
+    volumes: Option<Field<'a>>,
+    networks: Option<Field<'a>>,
+    configs: Option<Field<'a>>,
+    secrets: Option<Field<'a>>,
+}
+
+fn lower_sections(
+    sections: &Sections<'_>,
+    is_listed: bool,
+    root: &Node,
+    cx: &mut Context<'_>,
+    project: Option<&ProjectName>,
+) -> Option<Lowered> {
+    let volumes = volume_specs::declared(cx, sections.volumes.as_ref());
+    let network_settings = networks::declared(cx, sections.networks.as_ref());
+    let mut origins = blobs::declared(cx, sections.configs.as_ref(), BlobKind::Config);
+    origins.extend(blobs::declared(cx, sections.secrets.as_ref(), BlobKind::Secret));
+    let declared = Declared {
+        project,
+        services: names_in(sections.services.as_ref()),
+        volumes: names_in(sections.volumes.as_ref()),
+        networks: names_in(sections.networks.as_ref()),
+        blobs: BTreeMap::from([
+            (BlobKind::Config, names_in(sections.configs.as_ref())),
+            (BlobKind::Secret, names_in(sections.secrets.as_ref())),
+        ]),
+        origins: &origins,
+        network_settings,
+    };
+    let at = sections.services.as_ref().map_or(root.at, |field| field.at);
+    let mut services = match &sections.services {
+        Some(field) => all_services(cx, field, &declared),
+        None => {
+            let message = if is_listed { "`services` has no entries" } else { "there is no `services` in this file" };
+            cx.problem(at, message, "write `services:` with at least one service below it");
+            Vec::new()
+        }
+    };
+    proxy_labels::add_routes(cx, &mut services, sections.services.as_ref());
+    volumes_from::apply(cx, &mut services);
+    pre_start::add(cx, &mut services);
+    across::check(cx, &mut services);
+    networks::check_links(cx, &services);
+    networks::check_ipv6_addresses(cx, &services);
+    let blobs = blobs::contents(cx, &services, &origins);
+    let builds = services.iter_mut().filter_map(|s| Some((s.name.clone(), s.build.take()?))).collect();
+    let services: BTreeMap<_, _> = services.into_iter().map(|s| (s.name, s.spec)).collect();
+    let used = services.values().flat_map(|s| s.networks.iter().cloned());
+    let networks = declared.networks.iter().map(|name| (*name).to_owned()).chain(used).collect();
+    Some((ProjectSpec { name: project?.clone(), services, volumes, networks }, blobs, builds))
+}
+
+fn all_services(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> Vec<Service> {
+    let Some(entries) = cx.map(field) else { return Vec::new() };
+    let count = entries.all().count();
+    if count == 0 && cx.left_out.is_empty() {
+        cx.problem(field.at, "`services` has no entries", "write at least one service below it");
+    }
+    if count > SERVICES_PER_PROJECT_MAX {
+        let message = format!("{count} services in one project, at most {SERVICES_PER_PROJECT_MAX} are allowed");
+        cx.problem(field.at, message, "split it into several projects");
+        return Vec::new();
+    }
+    let mut services = Vec::with_capacity(count);
+    for (name, field) in entries.all() {
+        cx.notices.about(Some(name));
+        services.extend(service::service(cx, name, &field, declared));
+    }
+    cx.notices.about(None);
+    services
+}
+
+fn names_in<'a>(field: Option<&Field<'a>>) -> BTreeSet<&'a str> {
+    match field.map(|f| &f.node.value) {
+        Some(Value::Map(entries)) => entries.iter().map(|e| e.key.as_str()).collect(),
+        _ => BTreeSet::new(),
+    }
+}
+
+/// Rejects any key in a top-level `x-wherry`: none is defined yet, and our own extension must not be ignored.
+fn refuse_extension(fields: &mut Fields<'_>, cx: &mut Context<'_>) {
+    let Some(field) = fields.take("x-wherry") else { return };
+    if let Some(inner) = cx.map(&field) {
+        inner.finish(cx, &[]);
+    }
+}
+
+/// Checks that a volume, network, config or secret name uses only characters that Compose allows.
+fn check_key(cx: &mut Context<'_>, what: &str, name: &str, at: Mark) -> bool {
+    let is_good = is_docker_name(name);
+    if !is_good {
+        let message = format!(
+            "{what} name `{}` may hold only letters, digits, `.`, `-` and `_`, and starts with a letter or digit",
+            shorten(name)
+        );
+        cx.problem(at, message, "");
+    }
+    is_good
+}

@@ -1,0 +1,144 @@
+//! Routes from the labels and variables that Traefik, caddy-docker-proxy and nginx-proxy read. Called by `lower`.
+//!
+//! They stay on the containers. One that is not understood refuses its route, not the file, and that route answers 503.
+
+mod middlewares;
+mod options;
+mod others;
+mod traefik;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::route::rule::Rule;
+use proto_model::route::{Route, is_label_proxy};
+
+use super::super::tree::{Mark, Node, Value};
+use super::model::Service;
+use super::routes::known_ports;
+use crate::context::{Context, Field};
+use options::{Label, Refusal};
+
+/// What one service says to proxies.
+struct Labelled {
+    labels: Vec<Label>,
+    /// Of `ports` and `expose`.
+    ports: BTreeSet<u16>,
+}
+
+/// A route as far as it was understood.
+struct Found<'a> {
+    /// The index of the service that it leads to.
+    service: usize,
+    route: Route,
+    /// The label that names its host.
+    label: &'a Label,
+    refusal: Option<Refusal>,
+}
+
+#[derive(Default)]
+struct Findings<'a> {
+    routes: Vec<Found<'a>>,
+    /// Services with a label that could be meant to protect any of their routes.
+    unclear: BTreeMap<usize, Refusal>,
+    notices: Vec<(Mark, String)>,
+}
+
+pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Option<&Field<'_>>) {
+    let own_proxy = services.iter().find(|s| is_label_proxy(&s.spec.container.image)).map(|s| s.name.clone());
+    let mut labelled = Vec::new();
+    for service in &*services {
+        let mut labels = labels_of(cx, service, section);
+        let left = own_proxy.as_ref().map(|proxy| format!("the project runs its own proxy, `{proxy}`"));
+        let left =
+            left.or_else(|| (!service.spec.routes.is_empty()).then(|| "the service has `x-wherry.http`".to_owned()));
+        if let (Some(why), Some(at)) = (left, labels.iter().map(|label| label.at).min()) {
+            cx.remark(at, format!("the gateway makes no routes from these labels: {why}"));
+            labels.clear();
+        }
+        labelled.push(Labelled { labels, ports: known_ports(&service.spec) });
+    }
+    let mut findings = Findings::default();
+    traefik::read(&labelled, &mut findings);
+    labelled.iter().enumerate().for_each(|(index, service)| others::read(index, service, &mut findings));
+    settle(cx, findings, services);
+}
+
+fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: Findings<'_>, services: &mut [Service]) {
+    for Found { service, route, label, .. } in &mut routes {
+        if let Err(why) = route.rule.parse::<Rule>() {
+            unclear.entry(*service).or_insert(label.refusal(&why));
+            (route.rule, route.priority) = (host_matchers(&route.rule), i64::MIN);
+        }
+    }
+    routes.retain(|found| !found.route.rule.is_empty());
+    notices.into_iter().for_each(|(at, text)| cx.notice(at, text));
+    for (service, Refusal { at, why }) in &unclear {
+        cx.notice(*at, format!("all routes to `{}` are refused: {why}", services[*service].name));
+    }
+    let mut names = BTreeSet::new();
+    for Found { service, mut route, label, refusal } in routes {
+        route.name =
+            route.name.chars().take(100).map(|c| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' }).collect();
+        while route.name.is_empty() || !names.insert((service, route.name.clone())) {
+            route.name += &format!("-{}", names.len());
+        }
+        let refusal = refusal.or_else(|| route.check().err().map(|why| label.refusal(&why)));
+        if let Some(Refusal { at, why }) = &refusal {
+            cx.notice(*at, format!("route `{}` is refused: {why}", route.name));
+        }
+        if let Some(Refusal { why, .. }) = refusal.or_else(|| unclear.get(&service).cloned()) {
+            let Route { name, rule, priority, scheme, domains, .. } = route;
+            route = Route { name, rule, priority, scheme, domains, refused: Some(why), ..Route::default() };
+        }
+        services[service].spec.routes.extend(route.check().ok().map(|_| Route { from_labels: true, ..route }));
+    }
+}
+
+/// What is left of a rule that cannot be read, so that its hosts are listed and answer 503.
+fn host_matchers(rule: &str) -> String {
+    let matchers = rule.match_indices("Host(").take(16).filter_map(|(at, _)| rule[at..].split_inclusive(')').next());
+    Vec::from_iter(matchers.filter(|matcher| matcher.parse::<Rule>().is_ok())).join(" || ")
+}
+
+/// Each gets a row in `ctl check`.
+fn labels_of(cx: &mut Context<'_>, service: &Service, section: Option<&Field<'_>>) -> Vec<Label> {
+    let container = &service.spec.container;
+    let is_label = |key: &str| key.to_ascii_lowercase().starts_with("traefik.") || others::caddy_site(key).is_some();
+    let is_variable = |key: &str| container.environment.contains_key("VIRTUAL_HOST") && others::is_variable(key);
+    let mut labels = Vec::new();
+    for (path, map) in [
+        ("labels", &container.labels),
+        ("deploy.labels", &service.spec.labels),
+        ("environment", &container.environment),
+    ] {
+        let mut marks = None;
+        for (key, value) in
+            map.iter().filter(|(key, _)| if path == "environment" { is_variable(key) } else { is_label(key) })
+        {
+            let node = || [service.name.as_str()].into_iter().chain(path.split('.')).try_fold(section?.node, child);
+            let at = marks.get_or_insert_with(|| node().map(marks_of).unwrap_or_default()).get(key.as_str()).copied();
+            if let Some(at) = at {
+                cx.understood(format!("services.{}.{path}.{:.160}", service.name, key.escape_debug().to_string()), at);
+            }
+            labels.push(Label { key: key.clone(), value: value.clone(), at: at.unwrap_or(service.at) });
+        }
+    }
+    labels
+}
+
+fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
+    let Value::Map(entries) = &node.value else { return None };
+    entries.iter().find(|entry| entry.key == key).map(|entry| &entry.value)
+}
+
+/// Where each name of a map, or of a list of `NAME=value`, is written.
+fn marks_of(node: &Node) -> BTreeMap<&str, Mark> {
+    match &node.value {
+        Value::Map(entries) => entries.iter().map(|entry| (entry.key.as_str(), entry.at)).collect(),
+        Value::List(items) => BTreeMap::from_iter(items.iter().filter_map(|item| match &item.value {
+            Value::Scalar(scalar) => Some((scalar.text.split('=').next()?, item.at)),
+            _ => None,
+        })),
+        _ => BTreeMap::new(),
+    }
+}

@@ -1,0 +1,229 @@
+//! Routers and services in the labels of Traefik 2 and 3. Names are shared within the project.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto_model::route::rule::{Rule, host_name};
+use proto_model::route::{MIDDLEWARES_MAX, Middleware, Route, RouteScheme, comma_list};
+
+use super::super::routes::sticky_cookie;
+use super::options::{Label, Options, Refusal};
+use super::{Findings, Found, Labelled, middlewares};
+
+const SECURE_ENTRYPOINTS: [&str; 5] = ["websecure", "https", "secure", "web-secure", "web-secured"];
+const PLAIN_ENTRYPOINTS: [&str; 3] = ["web", "http", "insecure"];
+/// They tell Traefik which containers are its own, and how to reach them.
+const WITHOUT_MEANING: [&str; 5] = ["docker.network", "docker.lbswarm", "swarm.network", "swarm.lbswarm", "constraint"];
+
+/// By `http.routers` or the like, and name.
+#[derive(Default)]
+struct Definitions<'a>(BTreeMap<(String, String), Definition<'a>>);
+
+struct Definition<'a> {
+    /// The indexes of the Compose services that have its labels.
+    owners: BTreeSet<usize>,
+    options: Options<'a>,
+}
+
+pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
+    let mut all = Definitions::default();
+    services.iter().enumerate().for_each(|(index, service)| all.add(index, service, findings));
+    let routers = Vec::from_iter(all.0.iter().filter(|((kind, _), _)| kind == "http.routers").map(|(_, d)| &d.options));
+    let all_are_bare = routers.iter().all(|router| !router.has("tls") && !router.has("entrypoints"));
+    let rules_with_tls =
+        BTreeSet::from_iter(routers.iter().filter(|r| r.has("tls")).filter_map(|r| (*r).clone().text("rule")));
+    for ((kind, name), definition) in &all.0 {
+        let (Some(protocol), Some(&service)) = (kind.strip_suffix(".routers"), definition.owners.first()) else {
+            continue;
+        };
+        let mut options = definition.options.clone();
+        let rule = options.take("rule");
+        let passes_through = protocol == "tcp"
+            && options.flag("tls.passthrough")
+            && rule.is_some_and(|r| r.value.parse::<Rule>().is_ok());
+        if protocol != "http" && !passes_through {
+            let why = "of TCP and UDP, only TLS passthrough by host name is routed; publish a port instead";
+            findings.notices.push((rule.unwrap_or(options.first).at, format!("route `{name:.100}` is refused: {why}")));
+            continue;
+        }
+        let Some(label) = rule else {
+            findings.unclear.entry(service).or_insert(options.first.refusal("its router has no rule"));
+            continue;
+        };
+        // Until priority and entrypoints are read, a refusal must cover all that the rule matches.
+        let scheme = if passes_through { RouteScheme::Passthrough } else { RouteScheme::Both };
+        let route =
+            Route { name: name.clone(), rule: label.value.clone(), priority: i64::MAX, scheme, ..Route::default() };
+        let mut found = Found { service, route, label, refusal: None };
+        let shared = (definition.owners.len() > 1).then(|| label.refusal("several services define this router"));
+        found.refusal = all.router(protocol, options, services, &mut found).err().or(shared);
+        let is_bare = found.route.scheme == RouteScheme::Http && !definition.options.has("entrypoints");
+        if is_bare && all_are_bare {
+            found.route.scheme = RouteScheme::Both;
+        } else if is_bare && !rules_with_tls.contains(&label.value) {
+            findings.notices.push((label.at, choose_scheme(&mut found)));
+        }
+        findings.routes.push(found);
+    }
+}
+
+/// A router without entrypoints and `tls` gets HTTPS only if Traefik's unseen file turns TLS on for all. Beside routers
+/// that differ, it gets HTTPS here if it protects something. Returns a notice.
+fn choose_scheme(Found { route, refusal, .. }: &mut Found<'_>) -> String {
+    let protects = refusal.is_some() || route.middlewares.iter().any(Middleware::restricts_access);
+    let (scheme, words) =
+        if protects { (RouteScheme::Both, "HTTP and HTTPS") } else { (RouteScheme::Http, "HTTP only") };
+    route.scheme = scheme;
+    format!("route `{:.100}` names no `entrypoints`, and is taken to mean {words}", route.name)
+}
+
+impl<'a> Definitions<'a> {
+    fn add(&mut self, index: usize, service: &'a Labelled, findings: &mut Findings<'a>) {
+        let below =
+            |label: &'a Label| Some((label.key.to_ascii_lowercase().strip_prefix("traefik.")?.to_owned(), label));
+        let labels = Vec::from_iter(service.labels.iter().filter_map(below));
+        match (labels.iter().rfind(|(key, _)| key == "enable"), labels.first()) {
+            (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("true") || enable.value == "1" => {}
+            (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("false") || enable.value == "0" => return,
+            (_, first) => {
+                let text = "Traefik labels become routes only with `traefik.enable=true`";
+                return findings.notices.extend(first.map(|(_, label)| (label.at, text.to_owned())));
+            }
+        }
+        if labels.iter().all(|(key, _)| key == "enable" || WITHOUT_MEANING.iter().any(|start| key.starts_with(start))) {
+            findings.notices.push((labels[0].1.at, "these labels make no route: no router has a rule".to_owned()));
+        }
+        for (key, label) in labels {
+            match Vec::from_iter(key.splitn(4, '.'))[..] {
+                [protocol @ ("http" | "tcp" | "udp"), kind @ ("routers" | "services" | "middlewares"), name, rest] => {
+                    let entry = self.0.entry((format!("{protocol}.{kind}"), name.to_owned()));
+                    let definition =
+                        entry.or_insert(Definition { owners: BTreeSet::new(), options: Options::new(label) });
+                    definition.owners.insert(index);
+                    definition.options.add(rest, label);
+                }
+                _ if key == "enable" || WITHOUT_MEANING.iter().any(|start| key.starts_with(start)) => {}
+                _ => _ = findings.unclear.entry(index).or_insert(label.unsupported()),
+            }
+        }
+    }
+
+    fn named(&self, kind: String, reference: &str, by: &Label) -> Result<&Definition<'a>, Refusal> {
+        let name = reference.trim_end_matches("@docker").trim_end_matches("@swarm").to_ascii_lowercase();
+        let missing =
+            || by.refusal(&format!("`{reference:.100}` is not defined by this project's labels; define it there"));
+        self.0.get(&(kind, name)).ok_or_else(missing)
+    }
+
+    fn router(
+        &self,
+        protocol: &str,
+        mut options: Options<'a>,
+        services: &[Labelled],
+        found: &mut Found<'a>,
+    ) -> Result<(), Refusal> {
+        let route = &mut found.route;
+        route.priority =
+            options.number("priority")?.filter(|priority| *priority != 0).unwrap_or(route.rule.len() as i64);
+        entrypoints(&mut options, route)?;
+        if let Some(label) = options.take("middlewares") {
+            route.middlewares = self.middlewares(protocol, label, &mut 0)?;
+        }
+        if options.accept("service", &["noop@internal"]) {
+            return options.finish();
+        }
+        if let Some(definition) = self.service(protocol, options.take("service"), found)? {
+            found.service = definition.owners.first().copied().unwrap_or(found.service);
+            load_balancer(definition, &mut found.route)?;
+        }
+        if found.route.port == 0 {
+            found.route.port = services[found.service].ports.first().copied().unwrap_or(0);
+            found.route.port_from_image = true;
+        }
+        options.finish()
+    }
+
+    /// The one that the router names, or else the only one on its container.
+    fn service(
+        &self,
+        protocol: &str,
+        named: Option<&Label>,
+        found: &Found<'_>,
+    ) -> Result<Option<&Definition<'a>>, Refusal> {
+        let kind = format!("{protocol}.services");
+        let mut own =
+            self.0.iter().filter(|(key, d)| key.0 == kind && d.owners.contains(&found.service)).map(|(_, d)| d);
+        match (named, own.next(), own.next()) {
+            (Some(label), ..) => self.named(kind.clone(), &label.value, label).map(Some),
+            (None, only, None) => Ok(only),
+            (None, _, Some(_)) => {
+                Err(found.label.refusal("the container has several services; name one with `service`"))
+            }
+        }
+    }
+
+    /// `count` ends chains that contain themselves.
+    fn middlewares(&self, protocol: &str, list: &Label, count: &mut usize) -> Result<Vec<Middleware>, Refusal> {
+        let mut all = Vec::new();
+        for name in comma_list(&list.value) {
+            *count += 1;
+            if *count > MIDDLEWARES_MAX {
+                return Err(list.refusal("there are too many middlewares, or a chain contains itself"));
+            }
+            let mut options = self.named(format!("{protocol}.middlewares"), &name, list)?.options.clone();
+            let read = match options.take("chain.middlewares") {
+                Some(chain) => self.middlewares(protocol, chain, count)?,
+                None => middlewares::read(&mut options)?,
+            };
+            let first = options.first;
+            options.finish()?;
+            read.iter().try_for_each(Middleware::check).map_err(|why| first.refusal(&why))?;
+            all.extend(read);
+        }
+        Ok(all)
+    }
+}
+
+/// Entrypoints are defined in a file that is not seen here, so only the usual names have a meaning.
+fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refusal> {
+    for (_, label) in options.take_below("tls.domains[") {
+        for name in comma_list(&label.value) {
+            route.domains.push(host_name(&name).map_err(|why| label.refusal(&why))?);
+        }
+    }
+    let is_switched_on = options.accept("tls", &[""]) || options.flag("tls");
+    let has_tls = is_switched_on || options.has("tls") || !route.domains.is_empty();
+    options.take("tls.certresolver");
+    let label = options.take("entrypoints");
+    let names = label.map(|label| comma_list(&label.value.to_ascii_lowercase())).unwrap_or_default();
+    let [secure, plain] = [&SECURE_ENTRYPOINTS[..], &PLAIN_ENTRYPOINTS]
+        .map(|known| names.iter().filter(|n| known.contains(&n.as_str())).count());
+    if let Some(label) = label.filter(|_| secure + plain < names.len()) {
+        return Err(label.refusal("the gateway has only `web` (port 80) and `websecure` (port 443)"));
+    }
+    route.scheme = match (secure, plain) {
+        _ if route.scheme == RouteScheme::Passthrough => route.scheme,
+        _ if has_tls => RouteScheme::Https,
+        (0, _) => RouteScheme::Http,
+        (_, 0) => RouteScheme::Https,
+        _ => RouteScheme::Both,
+    };
+    Ok(())
+}
+
+fn load_balancer(definition: &Definition<'_>, route: &mut Route) -> Result<(), Refusal> {
+    let mut options = definition.options.clone();
+    if definition.owners.len() > 1 {
+        return Err(options.first.refusal("several services define it; use `deploy.replicas` of one"));
+    } else if options.enter() != "loadbalancer" {
+        return Err(options.first.unsupported());
+    }
+    route.port = options.number("server.port")?.unwrap_or(0);
+    route.proxy_protocol = options.number("proxyprotocol.version")?.unwrap_or(0);
+    route.h2c = !options.accept("server.scheme", &["http"]) && options.accept("server.scheme", &["h2c"]);
+    options.accept("passhostheader", &["true"]);
+    let sticky =
+        ["sticky", "sticky.cookie", "sticky.cookie.httponly", "sticky.cookie.secure"].map(|key| options.flag(key));
+    let is_sticky = options.accept("sticky.cookie.samesite", &["lax"]) || sticky.contains(&true);
+    route.sticky_cookie = options.text("sticky.cookie.name").or(is_sticky.then(|| sticky_cookie(&options.first.key)));
+    options.finish()
+}

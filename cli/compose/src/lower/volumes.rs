@@ -1,0 +1,389 @@
+//! A service's mounts in short and long syntax: volumes, binds, images, tmpfs (Compose Specification, section 05).
+//!
+//! Does not check that host paths exist. Called by `service`.
+
+use std::collections::BTreeMap;
+
+use proto_model::spec::{Mount, MountSource, Relabel};
+
+use super::super::project::host_path;
+use super::super::tree::{Mark, Value, shorten};
+use super::super::words;
+use super::{Declared, keys};
+use crate::context::{Context, Field, Fields};
+
+const TYPES: &str = "write volume, bind, tmpfs or image";
+
+/// A service's mounts, with source positions. Rejects duplicate targets.
+pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declared<'_>) -> Vec<(Mount, Mark)> {
+    let Some(field) = service.take("volumes") else { return Vec::new() };
+    let mut mounts: Vec<(Mount, Mark)> = Vec::new();
+    let mut targets: BTreeMap<String, Mark> = BTreeMap::new();
+    for item in cx.list(&field).unwrap_or_default() {
+        let mount = match item.node.value {
+            Value::Map(_) => long(cx, &item, declared),
+            _ => short(cx, &item, declared),
+        };
+        let Some(mount) = mount else { continue };
+        if let Some(first) = targets.insert(comparable(&mount.target), item.at) {
+            let (target, place) = (shorten(&mount.target), cx.elsewhere(first, item.at));
+            let message = format!("`{target}` is mounted twice: {place} and on line {}", item.at.line);
+            cx.problem(item.at, message, "keep one of them");
+        }
+        if mount.source == MountSource::Anonymous {
+            let target = shorten(&mount.target);
+            cx.remark(
+                item.at,
+                format!(
+                    "`{target}` is a volume without a name, kept for this service; to name it, write `data:{target}`"
+                ),
+            );
+        }
+        mounts.push((mount, item.at));
+    }
+    mounts
+}
+
+/// `use_api_socket` becomes a bind mount of Docker's socket, which the node must allow.
+pub fn api_socket(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Option<(Mount, Mark)> {
+    let field = service.take("use_api_socket")?;
+    if cx.boolean(&field) != Some(true) {
+        return None;
+    }
+    cx.notice(field.at, format!("`{}` mounts the engine's socket, without credentials of registries", field.path));
+    let path = "/var/run/docker.sock".to_owned();
+    let source = MountSource::Bind { path: path.clone(), create: false, propagation: None };
+    Some((Mount { source, target: path, read_only: false, selinux: None }, field.at))
+}
+
+/// Parses `tmpfs` entries, `PATH[:OPTIONS]`. Rejects paths that are already mount targets.
+pub fn memory(cx: &mut Context<'_>, service: &mut Fields<'_>, mounts: &[(Mount, Mark)]) -> BTreeMap<String, String> {
+    let mut memory = BTreeMap::new();
+    let Some(field) = service.take("tmpfs") else { return memory };
+    for (text, at) in super::naming::text_or_list(cx, &field) {
+        let (target, options) = text.split_once(':').unwrap_or((&text, ""));
+        let item = Field { path: field.path.clone(), at, node: field.node };
+        if !check_target(cx, &item, target) {
+            continue;
+        }
+        if let Some(wrong) = options.split(',').find(|option| !option.is_empty() && !is_tmpfs_option(option)) {
+            let message = format!("`{}`: `{}` is not a tmpfs option", field.path, shorten(wrong));
+            cx.problem(at, message, "for example `size=64m,mode=1777,noexec`");
+            continue;
+        }
+        let is_taken = mounts.iter().any(|(mount, _)| comparable(&mount.target) == comparable(target));
+        if is_taken || memory.insert(target.to_owned(), options.to_owned()).is_some() {
+            cx.problem(at, format!("`{}` is mounted twice", shorten(target)), "keep one of them");
+        }
+    }
+    memory
+}
+
+/// Whether Docker accepts this tmpfs mount option.
+fn is_tmpfs_option(option: &str) -> bool {
+    const FLAGS: [&str; 18] = [
+        "ro",
+        "rw",
+        "exec",
+        "noexec",
+        "suid",
+        "nosuid",
+        "dev",
+        "nodev",
+        "sync",
+        "async",
+        "dirsync",
+        "atime",
+        "noatime",
+        "diratime",
+        "nodiratime",
+        "relatime",
+        "norelatime",
+        "strictatime",
+    ];
+    const VALUES: [&str; 7] = ["size", "mode", "uid", "gid", "nr_inodes", "nr_blocks", "mpol"];
+    match option.split_once('=') {
+        Some((name, value)) => VALUES.contains(&name) && !value.is_empty(),
+        None => FLAGS.contains(&option),
+    }
+}
+
+/// A mount target without trailing slashes, for comparison.
+pub fn comparable(target: &str) -> String {
+    target.trim_end_matches('/').to_owned()
+}
+
+/// Whether `target` is a valid mount path in the container; reports an error if not.
+pub fn check_target(cx: &mut Context<'_>, field: &Field<'_>, target: &str) -> bool {
+    let parts_good = !target.split('/').any(|part| part == "..") && !target.contains(['\0', '\n']);
+    let is_good = target.starts_with('/') && parts_good && !comparable(target).is_empty();
+    if !is_good {
+        let message =
+            format!("`{}`: the target `{}` is not an absolute path inside the container", field.path, shorten(target));
+        cx.problem(field.node.at, message, "begin it with `/`, without `..`");
+    }
+    is_good
+}
+
+fn short(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Option<Mount> {
+    let text = cx.filled_text(item)?;
+    let parts: Vec<&str> = text.split(':').collect();
+    let (source, target, options) = match parts.as_slice() {
+        [target] => (None, *target, ""),
+        [source, target] => (Some(*source), *target, ""),
+        [source, target, options] => (Some(*source), *target, *options),
+        _ => {
+            let message = format!("`{}`: `{}` has too many `:`", item.path, shorten(text));
+            cx.problem(item.node.at, message, "write [SOURCE:]TARGET[:ro], or the long form");
+            return None;
+        }
+    };
+    let options = short_options(cx, item, options);
+    if !check_target(cx, item, target) {
+        return None;
+    }
+    let source = match source {
+        None => MountSource::Anonymous,
+        Some(path) if path.starts_with(['/', '.', '~']) => bind(cx, item, path, true)?,
+        Some(name) => volume(cx, item, name, declared)?,
+    };
+    let source = options.on(cx, item, source)?;
+    Some(Mount { source, target: target.to_owned(), read_only: options.read_only, selinux: options.selinux })
+}
+
+/// Mount options, from either syntax.
+#[derive(Default)]
+struct Options {
+    read_only: bool,
+    nocopy: bool,
+    subpath: Option<String>,
+    propagation: Option<String>,
+    selinux: Option<Relabel>,
+}
+
+impl Options {
+    /// Applies the options to `source`, rejecting those that do not fit its mount type.
+    fn on(&self, cx: &mut Context<'_>, item: &Field<'_>, source: MountSource) -> Option<MountSource> {
+        let of_volume = self.nocopy || self.subpath.is_some();
+        let (nocopy, subpath, propagation) = (self.nocopy, self.subpath.clone(), self.propagation.clone());
+        match source {
+            MountSource::Volume { name, .. } if propagation.is_none() => {
+                Some(MountSource::Volume { name, nocopy, subpath })
+            }
+            MountSource::Bind { path, create, .. } if !of_volume => {
+                Some(MountSource::Bind { path, create, propagation })
+            }
+            other if !of_volume && propagation.is_none() => Some(other),
+            _ => {
+                let message = format!(
+                    "`{}`: `nocopy` and `subpath` are for named volumes, propagation is for host paths",
+                    item.path
+                );
+                cx.problem(item.at, message, "remove the options that do not fit this mount type");
+                None
+            }
+        }
+    }
+}
+
+/// Bind mount propagation modes.
+const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
+
+fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Options {
+    let mut options = Options::default();
+    for option in written.split(',').filter(|o| !o.is_empty()) {
+        match option {
+            "ro" => options.read_only = true,
+            "rw" => {}
+            "nocopy" => options.nocopy = true,
+            word if PROPAGATIONS.contains(&word) => options.propagation = Some(word.to_owned()),
+            "z" | "Z" => options.selinux = Relabel::of(option),
+            "consistent" | "cached" | "delegated" => {
+                let message = format!("`{option}` in `{}` has no effect: it is for Docker Desktop", item.path);
+                cx.notice(item.at, message);
+            }
+            other => {
+                let message = format!("`{}`: the option `{}` is not supported yet", item.path, shorten(other));
+                cx.problem(item.node.at, message, "use ro, rw, nocopy, or a propagation mode such as rslave");
+            }
+        }
+    }
+    options
+}
+
+fn bind(cx: &mut Context<'_>, field: &Field<'_>, path: &str, create: bool) -> Option<MountSource> {
+    match host_path(cx, field.node.at, path) {
+        Ok(path) => Some(MountSource::Bind { path: path.to_string_lossy().into_owned(), create, propagation: None }),
+        Err(why) => {
+            cx.problem(field.node.at, format!("`{}`: {why}", field.path), "");
+            None
+        }
+    }
+}
+
+fn volume(cx: &mut Context<'_>, field: &Field<'_>, name: &str, declared: &Declared<'_>) -> Option<MountSource> {
+    if declared.volumes.contains(name) {
+        return Some(MountSource::Volume { name: name.to_owned(), nocopy: false, subpath: None });
+    }
+    let declare = "declare it under the top-level `volumes:`, or begin a host path with `./`";
+    cx.undefined(field.node.at, "volume", name, declare, declared.volumes.iter().copied());
+    None
+}
+
+fn long(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Option<Mount> {
+    let mut keys = cx.map(item)?;
+    let (kind, source, target) = (keys.take("type"), keys.take("source"), keys.take("target"));
+    let read_only = keys.take("read_only").and_then(|f| cx.boolean(&f)).unwrap_or_default();
+    let mut options = Options { read_only, ..Options::default() };
+    let create = bind_options(cx, &mut keys, &mut options);
+    volume_options(cx, &mut keys, &mut options);
+    if let Some(field) = keys.take("consistency") {
+        cx.notice(field.at, format!("`{}` has no effect: it is for Docker Desktop", field.path));
+    }
+    let tmpfs = tmpfs(cx, &mut keys);
+    let image_subpath = image_subpath(cx, &mut keys);
+    keys.finish(cx, keys::MOUNT);
+    let Some(kind) = kind else {
+        cx.problem(item.at, format!("`{}` has no `type`", item.path), TYPES);
+        return None;
+    };
+    let source = match source {
+        None => long_without_source(cx, item, &kind, tmpfs)?,
+        Some(source) => long_source(cx, &source, &kind, create, declared)?,
+    };
+    let source = match source {
+        MountSource::Image { reference, .. } => MountSource::Image { reference, subpath: image_subpath },
+        other => other,
+    };
+    let Some(target) = target else {
+        cx.problem(item.at, format!("`{}` has no `target`", item.path), "name the path inside the container");
+        return None;
+    };
+    let path = cx.filled_text(&target)?;
+    if !check_target(cx, &target, path) {
+        return None;
+    }
+    let source = options.on(cx, item, source)?;
+    Some(Mount { source, target: path.to_owned(), read_only, selinux: options.selinux })
+}
+
+fn long_without_source(
+    cx: &mut Context<'_>,
+    item: &Field<'_>,
+    kind: &Field<'_>,
+    tmpfs: MountSource,
+) -> Option<MountSource> {
+    match cx.text(kind)? {
+        "tmpfs" => Some(tmpfs),
+        "volume" => Some(MountSource::Anonymous),
+        "bind" | "image" => {
+            cx.problem(item.at, format!("`{}` has no `source`", item.path), "name the path on the host, or the image");
+            None
+        }
+        other => unknown_type(cx, kind, other),
+    }
+}
+
+fn long_source(
+    cx: &mut Context<'_>,
+    source: &Field<'_>,
+    kind: &Field<'_>,
+    create: bool,
+    declared: &Declared<'_>,
+) -> Option<MountSource> {
+    let text = cx.filled_text(source)?;
+    match cx.text(kind)? {
+        "volume" => volume(cx, source, text, declared),
+        "bind" => bind(cx, source, text, create),
+        "image" => Some(MountSource::Image { reference: text.to_owned(), subpath: None }),
+        "tmpfs" => {
+            cx.problem(source.at, format!("`{}`: a tmpfs has no source", source.path), "remove it");
+            None
+        }
+        other => unknown_type(cx, kind, other),
+    }
+}
+
+fn unknown_type(cx: &mut Context<'_>, kind: &Field<'_>, written: &str) -> Option<MountSource> {
+    let why = match written {
+        "cluster" => "volumes are local to their nodes",
+        "npipe" => "it is for Windows containers",
+        _ => "",
+    };
+    if !why.is_empty() {
+        cx.problem(kind.node.at, format!("`{}: {written}` is not supported: {why}", kind.path), TYPES);
+    } else {
+        let message = format!("`{}`: there is no type `{}`", kind.path, shorten(written));
+        cx.problem(kind.node.at, message, TYPES);
+    }
+    None
+}
+
+/// Parses a mount's `bind` options. Returns `create_host_path`, which defaults to true.
+fn bind_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Options) -> bool {
+    let Some(field) = mount.take("bind") else { return true };
+    let Some(mut keys) = cx.map(&field) else { return true };
+    let create = keys.take("create_host_path").and_then(|f| cx.boolean(&f));
+    if let Some(field) = keys.take("selinux")
+        && let Some(word) = cx.text(&field)
+    {
+        options.selinux = Relabel::of(word);
+        if options.selinux.is_none() {
+            cx.mismatch(&field, "z or Z");
+        }
+    }
+    if let Some(field) = keys.take("propagation")
+        && let Some(word) = cx.text(&field)
+    {
+        match PROPAGATIONS.contains(&word) {
+            true => options.propagation = Some(word.to_owned()),
+            false => cx.mismatch(&field, "one of private, rprivate, shared, rshared, slave and rslave"),
+        }
+    }
+    keys.finish(cx, keys::MOUNT_BIND);
+    create.unwrap_or(true)
+}
+
+/// Parses a mount's `volume` options: `nocopy` and `subpath`.
+fn volume_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Options) {
+    let Some(field) = mount.take("volume") else { return };
+    let Some(mut keys) = cx.map(&field) else { return };
+    options.nocopy = keys.take("nocopy").and_then(|f| cx.boolean(&f)).unwrap_or_default();
+    options.subpath = keys.take("subpath").and_then(|f| subpath(cx, &f));
+    if let Some(field) = keys.take("labels") {
+        let message = format!("`{}` has no effect: a volume has the labels of the top-level `volumes`", field.path);
+        cx.notice(field.at, message);
+    }
+    keys.finish(cx, keys::MOUNT_VOLUME);
+}
+
+/// Parses a mount's `image.subpath`.
+fn image_subpath(cx: &mut Context<'_>, mount: &mut Fields<'_>) -> Option<String> {
+    let field = mount.take("image")?;
+    let mut keys = cx.map(&field)?;
+    let path = keys.take("subpath").and_then(|f| subpath(cx, &f));
+    keys.finish(cx, &[]);
+    path
+}
+
+fn subpath(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
+    let path = cx.filled_text(field)?;
+    if path.starts_with('/') || path.split('/').any(|part| part == "..") {
+        let message = format!("`{}`: `{}` is not a valid subpath", field.path, shorten(path));
+        cx.problem(field.node.at, message, "write a relative path without `..`");
+        return None;
+    }
+    Some(path.to_owned())
+}
+
+fn tmpfs(cx: &mut Context<'_>, mount: &mut Fields<'_>) -> MountSource {
+    let (mut size_bytes, mut mode) = (None, None);
+    if let Some(field) = mount.take("tmpfs")
+        && let Some(mut keys) = cx.map(&field)
+    {
+        size_bytes = keys.take("size").and_then(|f| cx.word(&f, "a number of bytes", |s| words::bytes(&s.text)));
+        mode = keys.take("mode").and_then(|f| cx.permission_bits(&f));
+        keys.finish(cx, &[]);
+    }
+    MountSource::Tmpfs { size_bytes, mode }
+}

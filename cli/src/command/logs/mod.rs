@@ -1,0 +1,365 @@
+//! `ctl logs`: prints container logs in timestamp order, with a coloured prefix per container.
+//!
+//! Missing output is reported and affects the exit code. `dev` uses the same printer.
+
+mod previous;
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use anstyle::Style;
+use proto::id::TaskId;
+use proto::log_lines::Line;
+use proto::v1;
+use regex_automata::dfa::{Automaton, dense};
+use regex_automata::nfa::thompson;
+use regex_automata::util::syntax;
+
+use crate::args::LogsArgs;
+use crate::client::CallError;
+use crate::client::logs::Logs;
+use crate::exit::{Exit, Failure};
+use crate::manifest_loader;
+use crate::name::{self, Scope, thing};
+use crate::output::Terminal;
+use crate::output::style::{DIM, PALETTE, PLAIN, paint};
+use crate::session::Session;
+use crate::time::rfc3339;
+
+/// A line longer than this is shown in pieces, so that memory stays bounded.
+const LINE_MAX_BYTES: usize = 64 * 1024;
+const PATTERN_MAX_BYTES: Option<usize> = Some(8 << 20);
+
+pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure> {
+    for text in &args.names {
+        name::parse(text)?;
+    }
+    let scope = manifest_loader::scope(session, &args.scope);
+    if args.names.is_empty() && scope.project().is_none() {
+        return Err(Failure::usage("no service is named, and no Compose file here names a project")
+            .hint("name a service or a project: `ctl logs NAME`; `ctl ps` lists them"));
+    }
+    let printer = Printer::of(args)?;
+    let client = session.client().await?;
+    let snapshot = client.snapshot("", 0).await?;
+    if args.previous {
+        return previous::run(session, &client, args, (&scope, &snapshot), printer).await;
+    }
+    let targets = targets(&args.names, &scope, &snapshot)?;
+    let mut printer = printer.for_several(containers(&targets, &snapshot) > 1 || args.follow);
+    let query = v1::LogQuery { follow: args.follow, tail: args.tail, since_unix_ms: args.since, batched: true };
+    let mut logs = Logs::new(client, targets, query);
+    let mut missing = Vec::new();
+    let interrupt = tokio::signal::ctrl_c();
+    tokio::pin!(interrupt);
+    loop {
+        let lines = tokio::select! {
+            lines = logs.next() => lines,
+            _ = &mut interrupt => {
+                printer.finish(&mut session.terminal)?;
+                return Ok(if args.follow { Exit::Done } else { Exit::Interrupted });
+            }
+        };
+        match lines {
+            Ok(Some(lines)) => {
+                let problems = printer.print(&mut session.terminal, &lines)?;
+                // Report problems after the output, where they are noticed, or immediately when following.
+                if args.follow {
+                    problems.iter().for_each(|problem| problem.say(&mut session.terminal));
+                } else {
+                    missing.extend(problems);
+                }
+            }
+            Ok(None) => break,
+            Err(problem) => {
+                printer.finish(&mut session.terminal)?;
+                let is_cut = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
+                let failure = Failure::from(problem);
+                return Err(if is_cut { failure.hint("some lines are missing: run it again") } else { failure });
+            }
+        }
+    }
+    printer.finish(&mut session.terminal)?;
+    conclude(session, missing)
+}
+
+/// Reports missing logs. That is an error, unless the container has simply not started yet.
+fn conclude(session: &mut Session, missing: Vec<LogGap>) -> Result<Exit, Failure> {
+    let (failures, notes): (Vec<LogGap>, Vec<LogGap>) = missing.into_iter().partition(|problem| problem.is_failure);
+    notes.iter().for_each(|note| note.say(&mut session.terminal));
+    let Some((first, more)) = failures.split_first() else { return Ok(Exit::Done) };
+    let ctl = session.ctl();
+    Err(Failure::refused(first.text.clone())
+        .lines(more.iter().map(|problem| problem.text.clone()))
+        .hint(format!("{ctl} why {}", first.source)))
+}
+
+/// Resolves each name as a service or slot, or else as a project. Without names, selects the current project.
+pub(super) fn targets(names: &[String], scope: &Scope, snapshot: &v1::Snapshot) -> Result<Vec<v1::LogTarget>, Failure> {
+    let whole = |project: &str| v1::LogTarget { project: project.to_owned(), ..v1::LogTarget::default() };
+    if let (true, Some(project)) = (names.is_empty(), scope.project()) {
+        return Ok(vec![whole(&thing::project(project, snapshot)?.name)]);
+    }
+    let target = |text: &String| match name::find(text, scope, snapshot) {
+        Ok(found) => Ok(v1::LogTarget { project: found.key.project, service: found.key.service, slot: found.slot }),
+        Err(_) if scope.asked.is_none() && thing::project(text, snapshot).is_ok() => Ok(whole(text)),
+        Err(failure) => Err(failure),
+    };
+    names.iter().map(target).collect()
+}
+
+/// The number of tasks that match `targets`.
+fn containers(targets: &[v1::LogTarget], snapshot: &v1::Snapshot) -> usize {
+    let is_meant = |task: &&v1::Task| {
+        let key = task.service.clone().unwrap_or_default();
+        targets.iter().any(|t| {
+            t.project == key.project
+                && (t.service.is_empty() || t.service == key.service)
+                && t.slot.is_none_or(|slot| slot == task.slot)
+        })
+    };
+    snapshot.tasks.iter().filter(is_meant).count()
+}
+
+/// Why some output is missing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogGap {
+    source: String,
+    text: String,
+    is_failure: bool,
+}
+
+// === impl Problem ===
+
+impl LogGap {
+    fn of(lines: &v1::LogLines) -> Option<LogGap> {
+        let text = match (lines.problem.as_str(), lines.source.as_str()) {
+            ("", _) => return None,
+            (problem, "") => problem.to_owned(),
+            (problem, source) => format!("{source}: {problem}"),
+        };
+        Some(LogGap { source: lines.source.clone(), text, is_failure: lines.failure })
+    }
+
+    pub fn say(&self, terminal: &mut Terminal) {
+        terminal.say(&paint(DIM, &self.text));
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LogFormat {
+    /// Start each line with its container's name.
+    pub prefixed: bool,
+    pub timestamps: bool,
+    pub plain: bool,
+}
+
+/// Prints log lines, reassembling long ones that arrive in parts.
+#[derive(Debug)]
+pub struct Printer {
+    format: LogFormat,
+    json: bool,
+    until_unix_ms: Option<u64>,
+    pattern: Option<Box<dense::DFA<Vec<u32>>>>,
+    width: usize,
+    /// Each container's prefix and colour, by source and task id. Older servers send no task id.
+    names: BTreeMap<(String, u64), (String, Style)>,
+    partial: BTreeMap<(String, u64, bool), (u64, Vec<u8>)>,
+}
+
+// === impl Printer ===
+
+impl Printer {
+    pub fn new(format: LogFormat) -> Printer {
+        Printer {
+            format,
+            json: false,
+            until_unix_ms: None,
+            pattern: None,
+            width: 0,
+            names: BTreeMap::new(),
+            partial: BTreeMap::new(),
+        }
+    }
+
+    fn of(args: &LogsArgs) -> Result<Printer, Failure> {
+        let format = LogFormat { prefixed: !args.no_log_prefix, timestamps: args.timestamps, plain: args.no_color };
+        let compile = |text: &String| {
+            dense::Builder::new()
+                .configure(
+                    dense::Config::new().dfa_size_limit(PATTERN_MAX_BYTES).determinize_size_limit(PATTERN_MAX_BYTES),
+                )
+                .thompson(thompson::Config::new().utf8(false).nfa_size_limit(PATTERN_MAX_BYTES))
+                .syntax(syntax::Config::new().unicode(false).utf8(false))
+                .build(text)
+                .map(Box::new)
+                .map_err(|_| {
+                    Failure::usage(format!("--grep: `{text}` is not a regular expression, or too complex"))
+                        .hint("put a backslash before ( [ { * + ? to match them as they are")
+                })
+        };
+        let pattern = args.grep.as_ref().map(compile).transpose()?;
+        Ok(Printer { json: args.output.is_some(), until_unix_ms: args.until, pattern, ..Printer::new(format) })
+    }
+
+    /// The lines of a single container get no prefix.
+    pub(super) fn for_several(mut self, several: bool) -> Printer {
+        self.format.prefixed &= several;
+        self
+    }
+
+    /// Prints the complete lines and returns any problems reported with them.
+    pub fn print(&mut self, terminal: &mut Terminal, all: &[v1::LogLines]) -> Result<Vec<LogGap>, Failure> {
+        let mut text = String::new();
+        for lines in all.iter().filter(|lines| lines.problem.is_empty()) {
+            let prefix = self.prefix(lines);
+            for line in lines.lines() {
+                self.line(&mut text, &prefix, lines, line);
+            }
+        }
+        if !text.is_empty() {
+            terminal.print(&text)?;
+        }
+        Ok(all.iter().filter_map(LogGap::of).collect())
+    }
+
+    /// Flushes partial lines.
+    pub fn finish(&mut self, terminal: &mut Terminal) -> Result<(), Failure> {
+        let mut text = String::new();
+        for ((source, task, stderr), (at_unix_ns, bytes)) in std::mem::take(&mut self.partial) {
+            let of = v1::LogLines { source, task, ..v1::LogLines::default() };
+            let prefix = self.prefix(&of);
+            self.write(&mut text, &prefix, &of, Line { at_unix_ns, stderr, bytes: &bytes });
+        }
+        Ok(terminal.print(&text)?)
+    }
+
+    fn line(&mut self, text: &mut String, prefix: &str, of: &v1::LogLines, line: Line<'_>) {
+        if self.partial.is_empty()
+            && let Some(whole) = line.bytes.strip_suffix(b"\n").filter(|whole| whole.len() <= LINE_MAX_BYTES)
+        {
+            return self.write(text, prefix, of, Line { bytes: whole, ..line });
+        }
+        let key = (of.source.clone(), of.task, line.stderr);
+        let (mut at, mut bytes) = self.partial.remove(&key).unwrap_or((line.at_unix_ns, Vec::new()));
+        bytes.extend_from_slice(line.bytes);
+        let mut rest = bytes.as_slice();
+        while let Some(end) =
+            rest.iter().position(|b| *b == b'\n').or((rest.len() > LINE_MAX_BYTES).then_some(LINE_MAX_BYTES))
+        {
+            self.write(text, prefix, of, Line { at_unix_ns: at, bytes: &rest[..end], ..line });
+            let skip = usize::from(rest.get(end) == Some(&b'\n'));
+            rest = &rest[end + skip..];
+            at = line.at_unix_ns;
+        }
+        if !rest.is_empty() {
+            self.partial.insert(key, (at, rest.to_vec()));
+        }
+    }
+
+    fn write(&self, text: &mut String, prefix: &str, of: &v1::LogLines, Line { at_unix_ns, stderr, bytes }: Line<'_>) {
+        let words = String::from_utf8_lossy(bytes);
+        let words = words.trim_end_matches('\r');
+        let is_late = self.until_unix_ms.is_some_and(|until| at_unix_ns / 1_000_000 > until);
+        if is_late || self.pattern.as_ref().is_some_and(|pattern| pattern.try_search_fwd(&words.into()) == Ok(None)) {
+            return;
+        }
+        if self.json {
+            let (at, stream) = (rfc3339(at_unix_ns / 1_000_000), if stderr { "stderr" } else { "stdout" });
+            let id = TaskId(of.task).to_string();
+            let line = serde_json::json!({"name": of.source, "id": id, "at": at, "stream": stream, "message": words});
+            return text.push_str(&crate::output::json::to_json_line(&line));
+        }
+        text.push_str(prefix);
+        if self.format.timestamps
+            && at_unix_ns > 0
+            && let Some(moment) = rfc3339(at_unix_ns / 1_000_000)
+        {
+            let moment = format!("{moment} ");
+            text.push_str(&if self.format.plain { moment } else { paint(DIM, &moment) });
+        }
+        text.push_str(words);
+        text.push('\n');
+    }
+
+    /// A container's line prefix, such as `web.1 | `. Later containers of the same slot also get their task id.
+    fn prefix(&mut self, lines: &v1::LogLines) -> String {
+        if !self.format.prefixed {
+            return String::new();
+        }
+        let key = (lines.source.clone(), lines.task);
+        if !self.names.contains_key(&key) {
+            let short = lines.source.split_once('/').map_or(lines.source.as_str(), |(_, rest)| rest);
+            let mut name = short.to_owned();
+            if self.names.keys().any(|(source, _)| *source == lines.source) {
+                let _ = write!(name, " {}", TaskId(lines.task));
+            }
+            let style = if self.format.plain {
+                PLAIN
+            } else {
+                PALETTE.get(self.names.len() % PALETTE.len()).copied().unwrap_or(PLAIN)
+            };
+            self.width = self.width.max(name.len());
+            self.names.insert(key.clone(), (name, style));
+        }
+        self.names
+            .get(&key)
+            .map_or_else(String::new, |(name, style)| paint(*style, &format!("{name:width$} | ", width = self.width)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(source: &str, task: u64, parts: &[&str]) -> v1::LogLines {
+        let mut lines = v1::LogLines { source: source.into(), task, ..Default::default() };
+        for part in parts {
+            lines.push(Line { at_unix_ns: 1_700_000_000_000_000_000, stderr: false, bytes: part.as_bytes() });
+        }
+        lines
+    }
+
+    fn printed(format: LogFormat, all: &[v1::LogLines]) -> String {
+        let (mut terminal, out, _) = Terminal::buffered();
+        let mut printer = Printer::new(format);
+        for one in all {
+            printer.print(&mut terminal, std::slice::from_ref(one)).expect("prints");
+        }
+        printer.finish(&mut terminal).expect("prints");
+        out.text()
+    }
+
+    const PREFIXED: LogFormat = LogFormat { prefixed: true, timestamps: false, plain: false };
+
+    #[test]
+    fn parts_of_lines_are_put_together_per_container() {
+        let all = [
+            lines("s/web.1", 1, &["hel"]),
+            lines("s/db.1", 2, &["ready\n"]),
+            lines("s/web.1", 1, &["lo\n", "world\r\n"]),
+            lines("s/web.1", 1, &["end"]),
+        ];
+        assert_eq!(printed(PREFIXED, &all), "db.1  | ready\nweb.1 | hello\nweb.1 | world\nweb.1 | end\n");
+    }
+
+    #[test]
+    fn the_new_container_of_a_slot_has_another_name_than_the_old_one() {
+        let all = [lines("s/web.1", 4, &["old\n"]), lines("s/web.1", 9, &["new\n"]), lines("s/web.1", 4, &["bye\n"])];
+        assert_eq!(printed(PREFIXED, &all), "web.1 | old\nweb.1 t9 | new\nweb.1    | bye\n");
+    }
+
+    #[test]
+    fn one_container_has_no_prefix_and_times_are_shown_when_asked() {
+        let all = [lines("s/web.1", 1, &["a\n", "b\n"])];
+        assert_eq!(printed(LogFormat::default(), &all), "a\nb\n");
+        let timed = LogFormat { timestamps: true, ..LogFormat::default() };
+        assert_eq!(printed(timed, &all[..1]), "2023-11-14T22:13:20.000Z a\n2023-11-14T22:13:20.000Z b\n");
+    }
+
+    #[test]
+    fn a_line_without_end_does_not_fill_memory() {
+        let long = "x".repeat(LINE_MAX_BYTES + 10);
+        assert_eq!(printed(LogFormat::default(), &[lines("s/web.1", 1, &[&long])]).lines().count(), 2);
+    }
+}

@@ -1,0 +1,68 @@
+//! `ctl logs --previous`: what nodes have kept of the output of removed containers.
+
+use proto::id::TaskId;
+use proto::v1;
+
+use super::Printer;
+use crate::args::LogsArgs;
+use crate::client::Client;
+use crate::exit::{Exit, Failure};
+use crate::name::{self, Scope, full};
+use crate::session::Session;
+
+pub(super) async fn run(
+    session: &mut Session,
+    client: &Client,
+    args: &LogsArgs,
+    (scope, snapshot): (&Scope, &v1::Snapshot),
+    printer: Printer,
+) -> Result<Exit, Failure> {
+    let targets =
+        super::targets(&args.names, scope, snapshot).or_else(|unknown| as_typed(&args.names, scope).ok_or(unknown))?;
+    let request = v1::GetPreviousLogsRequest { targets, since_unix_ms: args.since, until_unix_ms: args.until };
+    let answer = client.previous_logs(request).await?;
+    let (mut merged, mut notes) = (Vec::new(), Vec::new());
+    for log in answer.logs.iter().rev() {
+        let source = format!("{}.{}", full(&log.service.clone().unwrap_or_default()), log.slot);
+        let all: Vec<_> = log.lines.iter().flat_map(v1::LogLines::lines).collect();
+        let skipped = args.tail.map_or(0, |tail| all.len().saturating_sub(tail as usize));
+        if log.cut && skipped == 0 {
+            notes.push(format!("only the last {} lines of {source} {} were kept", all.len(), TaskId(log.task)));
+        }
+        for line in all[skipped..].iter().filter(|line| line.at_unix_ns / 1_000_000 >= args.since.unwrap_or(0)) {
+            let mut one = v1::LogLines { source: source.clone(), task: log.task, ..v1::LogLines::default() };
+            one.push(*line);
+            merged.push(one);
+        }
+    }
+    merged.sort_by_key(|one| one.at_unix_ns[0]);
+    let mut printer = printer.for_several(answer.logs.len() > 1);
+    printer.print(&mut session.terminal, &merged)?;
+    printer.finish(&mut session.terminal)?;
+    session.terminal.notes(notes);
+    if !answer.problems.is_empty() {
+        return Err(Failure::refused("some output may be missing").lines(answer.problems));
+    }
+    if answer.cut {
+        return Err(Failure::refused("older containers were left out").hint("name fewer, or a shorter time"));
+    }
+    if answer.logs.is_empty() {
+        return Err(Failure::refused("no node has kept the output of such a container").hint(
+            "a container that crashed is restarted in place: its earlier output is in `ctl logs` without --previous",
+        ));
+    }
+    Ok(Exit::Done)
+}
+
+/// For services and slots that no longer exist.
+fn as_typed(names: &[String], scope: &Scope) -> Option<Vec<v1::LogTarget>> {
+    if names.is_empty() {
+        return Some(vec![v1::LogTarget { project: scope.project()?.to_owned(), ..v1::LogTarget::default() }]);
+    }
+    let target = |text: &String| {
+        let typed = name::parse(text).ok()?;
+        let project = typed.project.as_ref().map(|project| project.as_str()).or(scope.project())?.to_owned();
+        Some(v1::LogTarget { project, service: typed.service.to_string(), slot: typed.slot.map(|slot| slot.0) })
+    };
+    names.iter().map(target).collect()
+}

@@ -1,0 +1,51 @@
+//! What the gateway of every node serves. Projected from State, and sent as a part of the endpoint table.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use crate::id::ServiceKey;
+use crate::route::{AcmeChallenge, GatewaySettings, Route};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GatewayTable {
+    /// A port that no route needs, or that a service publishes, is off here.
+    pub settings: GatewaySettings,
+    pub routes: Vec<ServiceRoute>,
+    /// In the order of their names.
+    pub certificates: Vec<CertificateSource>,
+    pub challenges: Vec<AcmeChallenge>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServiceRoute {
+    pub service: ServiceKey,
+    pub route: Route,
+    /// The service that each forward-auth URL means.
+    pub auth_services: BTreeMap<String, ServiceKey>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CertificateSource {
+    /// A host, a wildcard, or `Route::own_certificate`.
+    pub name: String,
+    /// Digests of the blobs that together hold the chain and its key.
+    pub blobs: Vec<String>,
+}
+
+impl GatewayTable {
+    pub fn has_certificate(&self, name: &str) -> bool {
+        self.certificates.binary_search_by(|source| source.name.as_str().cmp(name)).is_ok()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.routes.is_empty()
+    }
+}
+
+/// About how many bytes a route and its certificates add to the table.
+pub fn weight(route: &Route) -> usize {
+    crate::route_size::encoded_bytes(route) + 160 * (1 + route.certificate_names().len())
+}

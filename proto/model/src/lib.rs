@@ -1,0 +1,32 @@
+//! The plain types that server, agent and ctl share: specs, ids, assignments, endpoints and limits.
+//!
+//! Nothing here knows protobuf, gRPC, TLS, a clock or a runtime, so the engines and the Compose loader depend on this
+//! crate alone. `proto` converts these types to and from the wire, and re-exports them.
+
+pub mod assignment;
+pub mod build;
+pub mod cause;
+pub mod chain;
+pub mod digest;
+pub mod duration;
+pub mod endpoint;
+pub mod gateway;
+pub mod id;
+pub mod identity;
+pub mod image_name;
+pub mod join_token;
+pub mod label;
+pub mod limits;
+pub mod names;
+pub mod needs;
+pub mod node;
+pub mod overlay;
+pub mod ranges;
+pub mod revision;
+mod route_size;
+pub mod spec;
+pub mod states;
+pub mod syntax;
+pub mod task_state;
+
+pub use proto_route as route;

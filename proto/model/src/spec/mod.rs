@@ -1,0 +1,544 @@
+//! What a user asked for, resolved and typed: the form in which a manifest leaves ctl and lives in State.
+//!
+//! Never knows YAML, the wire or Docker. `cli/manifest` lowers into it, admission judges it, the agent translates it.
+//! Rules of the keys: Compose Specification, sections 05 (services) to 09 (secrets).
+
+mod connectivity;
+mod container;
+mod failover;
+mod hooks;
+mod isolation;
+mod kernel;
+#[cfg(any(test, feature = "samples"))]
+pub mod samples;
+mod versions;
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crate::id::{BlobDigest, ProjectName, ServiceName};
+use crate::limits::{DRAIN_DEFAULT_MS, UPDATE_DEADLINE_DEFAULT_MS, UPDATE_MONITOR_DEFAULT_MS};
+use crate::route::Route;
+pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
+pub use container::{
+    BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
+};
+pub use failover::{Failover, OnLost};
+pub use hooks::{Hook, Hooks};
+pub use isolation::{Device, DeviceRequest, Isolation, Namespace};
+pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
+
+/// The version of State that knows services which are complete once they end by themselves.
+const COMPLETES: u32 = 10;
+/// The version of State that has service addresses, separate networks and routes.
+const CONNECTIVITY: u32 = 10;
+
+/// A whole project as applied.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProjectSpec {
+    pub name: ProjectName,
+    /// Its services by name.
+    pub services: BTreeMap<ServiceName, ServiceSpec>,
+    /// Its named volumes.
+    pub volumes: BTreeMap<String, VolumeSpec>,
+    /// Its networks' names, `default` among them when a service uses it.
+    pub networks: BTreeSet<String>,
+}
+
+impl ProjectSpec {
+    /// The State version that it needs; `None` if every release can read it.
+    pub fn version(&self) -> Option<u32> {
+        versions::needed(self)
+    }
+
+    /// The same for a State of an earlier version: a default that it does not know is the default of then.
+    pub fn for_version(mut self, version: u32) -> ProjectSpec {
+        let unknown = |s: &&mut ServiceSpec| s.restart == RestartPolicy::UnlessComplete {} && version < COMPLETES;
+        self.services.values_mut().filter(unknown).for_each(|s| s.restart = RestartPolicy::Always);
+        for service in self.services.values_mut().filter(|_| version < CONNECTIVITY) {
+            service.connectivity.take_if(|connectivity| !connectivity.is_binding());
+            service.routes.retain(|route| !route.from_labels);
+        }
+        self
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServiceSpec {
+    /// What changes only by replacing the container.
+    pub container: Arc<ContainerSpec>,
+    pub replicas: u32,
+    /// When its process ends, what then.
+    pub restart: RestartPolicy,
+    /// How its health is judged.
+    pub health: HealthSpec,
+    /// Ports published on hosts.
+    pub ports: Vec<PortSpec>,
+    /// Ports it serves inside, for SRV records and the wiser error message.
+    pub expose: Vec<ExposedPort>,
+    /// What must be so before it starts the first time in a release.
+    pub depends_on: BTreeMap<ServiceName, Dependency>,
+    /// What the scheduler must keep free for each of its tasks.
+    pub reservations: Reservations,
+    /// Networks it is on, by the manifest's names.
+    pub networks: BTreeSet<String>,
+    /// Replicated, or one on every node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mode: ServiceMode,
+    /// How a change of its container is rolled out.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub update: UpdateSpec,
+    /// How a failed change is taken back.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rollback: UpdateSpec,
+    /// Where its tasks may be, and where they rather are.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placement: PlacementSpec,
+    /// Further names in discovery, by the network they are for.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// The user's labels of the service itself (`deploy.labels`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<String, String>,
+    /// Time between leaving discovery and the stop signal, in milliseconds, when another task takes over.
+    #[serde(default = "drain_default_ms", skip_serializing_if = "is_drain_default")]
+    pub drain_ms: u64,
+    /// That time is the manifest's, though it is the default: it is not made longer for connections that are open.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain_fixed: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failover: Failover,
+    /// What its containers call other services of its project, in lower case.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub links: BTreeMap<String, ServiceName>,
+    /// `None` in specs of the first release and of programs written for it: such services have no service address, and all
+    /// reach each other.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub connectivity: Option<Connectivity>,
+    /// How the gateway reaches it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routes: Vec<Route>,
+}
+
+impl ServiceSpec {
+    /// The configs and secrets that it uses, with their names.
+    pub fn blobs(&self) -> impl Iterator<Item = (BlobKind, &str, BlobDigest)> {
+        let files = self.container.files.iter().map(|file| (file.kind, file.name.as_str(), file.digest.clone()));
+        let secrets = self.routes.iter().flat_map(|route| &route.certificate);
+        files.chain(secrets.map(|secret| (BlobKind::Secret, secret.name.as_str(), BlobDigest(secret.digest.clone()))))
+    }
+
+    /// How many tasks it has, in words: `3`, or `one on each node`.
+    pub fn how_many(&self) -> String {
+        match self.mode {
+            ServiceMode::Replicated => self.replicas.to_string(),
+            ServiceMode::Global => "one on each node".to_owned(),
+        }
+    }
+
+    /// Longest time between leaving discovery and the stop signal, in milliseconds, while clients are connected.
+    pub fn drain_max_ms(&self) -> u64 {
+        let is_written = self.drain_fixed || self.drain_ms != DRAIN_DEFAULT_MS;
+        if is_written { self.drain_ms } else { self.drain_ms.max(self.container.stop_grace_ms) }
+    }
+
+    /// What two containers of one slot would get in each other's way over; `None`: they may run side by side.
+    pub fn collision(&self) -> Option<Collision> {
+        let written = self.container.mounts.iter().find_map(|m| match &m.source {
+            MountSource::Volume { name, .. } if !m.read_only => Some(Collision::Volume(name.clone())),
+            _ => None,
+        });
+        let fixed = self.ports.iter().find(|p| p.mode == PortMode::Host && p.published != 0);
+        written.or_else(|| fixed.map(|p| Collision::HostPort(p.published))).or_else(|| self.shared_path())
+    }
+
+    /// A path of the host where it may keep data. Several replicas have it at once anyway.
+    fn shared_path(&self) -> Option<Collision> {
+        let is_shared = self.mode == ServiceMode::Replicated && self.replicas > 1;
+        let mut mounts = self.container.mounts.iter().filter(|_| !is_shared);
+        mounts.find_map(Mount::data_path).map(|path| Collision::HostPath(path.to_owned()))
+    }
+}
+
+/// What only one container of a slot can have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Collision {
+    /// A port of the host that Docker binds.
+    HostPort(u16),
+    /// A named volume that it writes to.
+    Volume(String),
+    /// A path of the host that it may write to. A manifest that says `order: start-first` knows better.
+    HostPath(String),
+}
+
+impl fmt::Display for Collision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Collision::HostPort(port) => write!(f, "both want host port {port}"),
+            Collision::Volume(volume) => write!(f, "both write to volume `{volume}`"),
+            Collision::HostPath(path) => write!(f, "both may write to `{path}` (else mount it with `:ro`)"),
+        }
+    }
+}
+
+/// How many tasks of a service there are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum ServiceMode {
+    /// So many as `replicas` says.
+    #[default]
+    Replicated,
+    /// One on every node that may hold it; its slots are nodes.
+    Global,
+}
+
+/// How a change is rolled out over a service's slots. Compose Specification, `deploy.update_config`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UpdateSpec {
+    /// Slots in change at a time; 0: all.
+    pub parallelism: u32,
+    /// Pause between one slot's end and the next slot's begin, in milliseconds.
+    pub delay_ms: u64,
+    /// Which task of a slot runs first; `None`: the new one, unless both would want the same host port, volume or data on the host.
+    pub order: Option<UpdateOrder>,
+    /// How long a new task must stay ready, without a new incarnation, before its slot counts as done, in milliseconds.
+    pub monitor_ms: u64,
+    /// What follows when too many slots failed.
+    pub on_failure: FailureAction,
+    /// How many of a thousand slots may fail before that.
+    pub max_failures_per_mille: u32,
+    /// How long a started task may take until it is ready, in milliseconds.
+    pub deadline_ms: u64,
+}
+
+/// Which task of a slot runs first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UpdateOrder {
+    /// The new one; the old one stops once it is done.
+    StartFirst,
+    /// The old one stops, then the new one starts.
+    StopFirst,
+}
+
+/// What follows when a rollout fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum FailureAction {
+    /// The earlier spec is restored. The default here.
+    #[default]
+    Rollback,
+    /// It stays where it is until an operator decides.
+    Pause,
+    /// It goes on.
+    Continue,
+}
+
+/// Where tasks may be. Compose Specification, `deploy.placement`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct PlacementSpec {
+    /// All must hold of a node.
+    pub constraints: Vec<Constraint>,
+    /// Attributes over whose values tasks are spread evenly, the first counting most (`node.labels.zone`).
+    pub spread: Vec<String>,
+    /// Tasks of the service on one node at most; 0: any number.
+    pub max_per_node: u32,
+}
+
+/// A condition on one attribute of a node.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Constraint {
+    /// `node.id`, `node.hostname`, `node.platform.os`, `node.platform.arch`, `node.labels.KEY`.
+    pub attribute: String,
+    /// The value must be this (true) or must not be (false).
+    pub equal: bool,
+    pub value: String,
+}
+
+/// What placement sets aside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct Reservations {
+    /// Thousandths of a processor.
+    pub cpu_millis: u64,
+    pub memory_bytes: u64,
+}
+
+/// What happens when the process ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum RestartPolicy {
+    /// Start it again, whatever its exit code. The default here.
+    #[default]
+    Always,
+    /// Start it again after a non-zero exit, at most so many times in a row (0: without limit).
+    OnFailure {
+        /// Highest number of restarts.
+        max: u32,
+    },
+    /// Leave it: exit 0 is complete, another code is failed.
+    No,
+    /// Start it again, unless it ended by itself with 0: then it is complete. What a manifest means that says nothing.
+    ///
+    /// With braces it is written as a map, whose key says which version knows it (`versions`).
+    UnlessComplete {},
+}
+
+// === impl RestartPolicy ===
+
+impl RestartPolicy {
+    /// Is a process complete that ended with 0? `by_itself`: nobody had asked it to.
+    pub fn completes(self, by_itself: bool) -> bool {
+        match self {
+            RestartPolicy::Always => false,
+            RestartPolicy::UnlessComplete {} => by_itself,
+            RestartPolicy::OnFailure { .. } | RestartPolicy::No => true,
+        }
+    }
+
+    /// Is a process that failed so many times in a row started again?
+    pub fn starts_again(self, failures: u32) -> bool {
+        match self {
+            RestartPolicy::Always | RestartPolicy::UnlessComplete {} => true,
+            RestartPolicy::OnFailure { max } => max == 0 || failures <= max,
+            RestartPolicy::No => false,
+        }
+    }
+}
+
+/// How health is judged.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum HealthSpec {
+    /// The image's HEALTHCHECK, if it has one.
+    #[default]
+    FromImage,
+    /// None, also when the image has one.
+    Disabled,
+    Check(HealthCheck),
+}
+
+/// A health check, run by the agent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HealthCheck {
+    pub probe: Probe,
+    /// Time between checks once one succeeded.
+    pub interval_ms: u64,
+    /// Time one check may take.
+    pub timeout_ms: u64,
+    /// Failures in a row that make it unhealthy.
+    pub retries: u32,
+    /// Time after the start in which failures do not count.
+    pub start_period_ms: u64,
+    /// Time between checks until the first success.
+    pub start_interval_ms: u64,
+}
+
+/// What a check asks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Probe {
+    /// A command inside the container; exit 0 is healthy.
+    Exec {
+        /// Program and arguments. A shell form is lowered to `/bin/sh -c`.
+        argv: Vec<String>,
+    },
+    /// GET answers 200 to 399.
+    Http {
+        /// Port inside.
+        port: u16,
+        /// Path, `/` first.
+        path: String,
+    },
+    /// `grpc.health.v1.Health/Check` answers SERVING. An empty `service` means the whole server.
+    Grpc { port: u16, service: String },
+    /// A connection is accepted.
+    Tcp {
+        /// Port inside.
+        port: u16,
+    },
+}
+
+/// A published port.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PortSpec {
+    /// Name, for SRV records.
+    pub name: Option<String>,
+    /// Port inside.
+    pub target: u16,
+    /// Port on the host; 0: any free one, chosen by the agent and shown.
+    pub published: u16,
+    /// The ports of which any free one is taken, when `published` is 0; `None`: all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub among: Option<PortRange>,
+    /// Address on the host as written; `None`: all.
+    pub host_ip: Option<IpAddr>,
+    /// TCP or UDP.
+    pub protocol: Protocol,
+    /// Who forwards.
+    pub mode: PortMode,
+}
+
+/// Ports that follow each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PortRange {
+    pub first: u16,
+    pub last: u16,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum Protocol {
+    /// TCP.
+    #[default]
+    Tcp,
+    /// UDP.
+    Udp,
+}
+
+impl Protocol {
+    /// `tcp` or `udp`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Protocol::Tcp => "tcp",
+            Protocol::Udp => "udp",
+        }
+    }
+}
+
+/// Who forwards a published port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
+pub enum PortMode {
+    /// The agent, over all ready endpoints.
+    #[default]
+    Ingress,
+    /// Docker's own binding, to the task on that host: one task of it per host.
+    Host,
+}
+
+/// A port served inside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExposedPort {
+    /// Port inside.
+    pub port: u16,
+    /// TCP or UDP.
+    pub protocol: Protocol,
+}
+
+/// What a service waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Dependency {
+    /// What must be so.
+    pub condition: DependencyCondition,
+    /// Absent dependency: an error (true) or a notice (false).
+    pub required: bool,
+    /// Replace the tasks of whoever waits, too, when a release replaces those of the dependency.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restart: bool,
+}
+
+/// What must be so of a dependency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DependencyCondition {
+    /// Every replica's process runs.
+    Started,
+    /// Every replica is healthy.
+    Healthy,
+    /// It ran and exited 0.
+    Completed,
+}
+
+/// A named volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeSpec {
+    /// Name in Docker; `None`: `PROJECT_NAME`, as Compose names it.
+    pub docker_name: Option<String>,
+    /// It exists already and is neither made nor removed.
+    pub external: bool,
+    /// The user's labels.
+    pub labels: BTreeMap<String, String>,
+    /// The engine's volume driver; `None`: `local`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub driver: Option<String>,
+    /// The driver's options; of `local` what is mounted (`type`, `device`, `o`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub driver_opts: BTreeMap<String, String>,
+}
+
+impl VolumeSpec {
+    /// The name in Docker of the project's volume `key`.
+    pub fn name_in_docker(&self, project: &ProjectName, key: &str) -> String {
+        self.docker_name.clone().unwrap_or_else(|| format!("{project}_{key}"))
+    }
+}
+
+impl Default for ServiceSpec {
+    fn default() -> Self {
+        ServiceSpec {
+            container: Arc::default(),
+            replicas: 1,
+            restart: RestartPolicy::default(),
+            health: HealthSpec::default(),
+            ports: Vec::new(),
+            expose: Vec::new(),
+            depends_on: BTreeMap::new(),
+            reservations: Reservations::default(),
+            networks: BTreeSet::new(),
+            mode: ServiceMode::default(),
+            update: UpdateSpec::default(),
+            rollback: UpdateSpec::default(),
+            placement: PlacementSpec::default(),
+            aliases: BTreeMap::new(),
+            labels: BTreeMap::new(),
+            drain_ms: DRAIN_DEFAULT_MS,
+            drain_fixed: false,
+            routes: Vec::new(),
+            failover: Failover::default(),
+            links: BTreeMap::new(),
+            connectivity: None,
+        }
+    }
+}
+
+impl Default for UpdateSpec {
+    fn default() -> Self {
+        UpdateSpec {
+            parallelism: 1,
+            delay_ms: 0,
+            order: None,
+            monitor_ms: UPDATE_MONITOR_DEFAULT_MS,
+            on_failure: FailureAction::default(),
+            max_failures_per_mille: 0,
+            deadline_ms: UPDATE_DEADLINE_DEFAULT_MS,
+        }
+    }
+}
+
+/// What an earlier version wrote without a field has that field's default; writing it out would change hashes.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+fn drain_default_ms() -> u64 {
+    DRAIN_DEFAULT_MS
+}
+
+fn is_drain_default(ms: &u64) -> bool {
+    *ms == DRAIN_DEFAULT_MS
+}

@@ -1,0 +1,175 @@
+//! Which version of State a spec needs: the newest among the fields that it writes.
+//!
+//! A field added after State 9, the first release, is not written while it has its default, and gets a line in `ADDED`.
+//! The tests below fail for a field that has none.
+
+use serde_json::Value;
+
+use super::ProjectSpec;
+
+/// The version that brought names of services with capitals and dots.
+const NAMES: u32 = 10;
+
+/// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
+const ADDED: &[(&str, u32)] = &[
+    ("services.*.connectivity", 10),
+    ("services.*.container.hooks", 10),
+    ("services.*.container.image_digest", 10),
+    ("services.*.container.isolation.device_requests", 10),
+    ("services.*.container.isolation.host_network", 10),
+    ("services.*.container.isolation.network_of", 10),
+    ("services.*.container.mac_address", 10),
+    ("services.*.container.mounts.selinux", 10),
+    ("services.*.container.mounts.source.image", 10),
+    ("services.*.container.no_init", 10),
+    ("services.*.container.unset_environment", 10),
+    ("services.*.depends_on.*.restart", 10),
+    ("services.*.drain_fixed", 10),
+    ("services.*.health.check.probe.grpc", 10),
+    ("services.*.failover", 10),
+    ("services.*.links", 10),
+    ("services.*.ports.among", 10),
+    ("services.*.restart.unless_complete", 10),
+    ("services.*.routes", 10),
+    ("volumes.*.driver", 10),
+    ("volumes.*.driver_opts", 10),
+];
+
+/// `None` if every release can read the spec.
+pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
+    let written = serde_json::to_value(spec).ok();
+    let fields = ADDED.iter().filter(|(path, _)| written.as_ref().is_none_or(|spec| has_field(spec, path)));
+    let mut names = spec.services.iter().flat_map(|(name, service)| service.depends_on.keys().chain([name]));
+    fields.map(|(_, version)| *version).chain(names.any(|name| !name.is_plain()).then_some(NAMES)).max()
+}
+
+fn has_field(value: &Value, path: &str) -> bool {
+    match (value, path.split_once('.')) {
+        (Value::Array(elements), _) => elements.iter().any(|element| has_field(element, path)),
+        (Value::Object(map), Some(("*", rest))) => map.values().any(|inner| has_field(inner, rest)),
+        (_, Some((field, rest))) => has_field(&value[field], rest),
+        (_, None) => value.get(path).is_some(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::samples::{check, first_container, project};
+    use crate::spec::{HealthSpec, Probe, RestartPolicy};
+    use std::sync::Arc;
+
+    /// One with every field, one with what the first version knew, and one for each way to write a field.
+    fn samples() -> Vec<ProjectSpec> {
+        let whole = project();
+        let with = |restart: RestartPolicy, health: HealthSpec| {
+            let mut spec = whole.clone();
+            for volume in spec.volumes.values_mut() {
+                *volume = super::super::VolumeSpec { labels: volume.labels.clone(), ..Default::default() };
+            }
+            for service in spec.services.values_mut() {
+                *service = super::super::ServiceSpec {
+                    container: Arc::new(first_container()),
+                    restart,
+                    health: health.clone(),
+                    ..super::super::ServiceSpec::default()
+                };
+            }
+            spec
+        };
+        let exec = Probe::Exec { argv: vec!["/check".to_owned()] };
+        vec![
+            whole.clone(),
+            with(RestartPolicy::No, HealthSpec::FromImage),
+            with(RestartPolicy::UnlessComplete {}, HealthSpec::FromImage),
+            with(RestartPolicy::Always, check(exec)),
+            with(RestartPolicy::Always, check(Probe::Tcp { port: 1 })),
+            with(RestartPolicy::Always, check(Probe::Grpc { port: 1, service: String::new() })),
+        ]
+    }
+
+    fn written() -> Value {
+        serde_json::to_value(samples()).expect("a spec can be written")
+    }
+
+    /// Panics at a field that none of `paths` leads to. What is below the end of a path is not looked at.
+    fn assert_listed(value: &Value, at: &str, paths: &[&str]) {
+        match value {
+            Value::Array(elements) => elements.iter().for_each(|element| assert_listed(element, at, paths)),
+            Value::Object(fields) if paths.iter().any(|path| !path.is_empty()) => {
+                for (key, inner) in fields {
+                    let split = paths.iter().map(|path| path.split_once('.').unwrap_or((path, "")));
+                    let below: Vec<&str> = split.filter(|(head, _)| head == key || *head == "*").map(|p| p.1).collect();
+                    assert!(!below.is_empty(), "say in ADDED which version brought {at}.{key}");
+                    assert_listed(inner, &format!("{at}.{key}"), &below);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    #[test]
+    fn every_field_was_released_with_state_9_or_has_a_version() {
+        let released = include_str!("../../fixtures/spec-fields-9.txt").lines();
+        let paths: Vec<&str> = released.chain(ADDED.iter().map(|(path, _)| *path)).collect();
+        let written = written();
+        assert_listed(&written, "", &paths);
+        let stale: Vec<&&str> = paths.iter().filter(|path| !has_field(&written, path)).collect();
+        assert!(stale.is_empty(), "nobody writes them: {stale:#?}");
+    }
+
+    /// The samples would not write a field that nobody gave them.
+    #[test]
+    fn the_samples_write_every_field_that_is_declared() {
+        let written = written().to_string();
+        let sources = [
+            include_str!("mod.rs"),
+            include_str!("connectivity.rs"),
+            include_str!("container.rs"),
+            include_str!("failover.rs"),
+            include_str!("hooks.rs"),
+            include_str!("isolation.rs"),
+            include_str!("kernel.rs"),
+        ];
+        let declared: Vec<&str> = sources.iter().flat_map(|text| fields(text)).collect();
+        assert!(declared.len() > 100, "only {} fields were found", declared.len());
+        let missing: Vec<&&str> = declared.iter().filter(|name| !written.contains(&format!("\"{name}\":"))).collect();
+        assert!(missing.is_empty(), "give them to spec/samples.rs: {missing:?}");
+    }
+
+    /// The names of fields in the declarations of a source.
+    fn fields(text: &str) -> Vec<&str> {
+        let mut names = Vec::new();
+        let mut inside = false;
+        for line in text.lines() {
+            match line {
+                _ if line.starts_with("pub struct ") || line.starts_with("pub enum ") => inside = line.ends_with('{'),
+                "}" => inside = false,
+                _ => {}
+            }
+            let line = line.trim();
+            let line = line.strip_prefix("pub ").unwrap_or(line);
+            if let Some((name, _)) = line.split_once(": ").filter(|_| inside && line.ends_with(','))
+                && name.chars().all(|c| c.is_ascii_lowercase() || c == '_' || c.is_ascii_digit())
+            {
+                names.push(name);
+            }
+        }
+        names
+    }
+
+    #[test]
+    fn what_is_inside_counts() {
+        let all = samples();
+        assert_eq!((needed(&all[0]), needed(&all[1])), (Some(10), None));
+        assert_eq!(needed(&all[2]), Some(10), "a variant of the restart policy");
+    }
+
+    #[test]
+    fn names_with_capitals_need_a_newer_version() {
+        let mut spec = samples().swap_remove(1);
+        let (_, service) = spec.services.pop_first().expect("it has one");
+        spec.services.insert("Web.App".parse().expect("a name"), service);
+        assert_eq!(needed(&spec), Some(NAMES));
+    }
+}
