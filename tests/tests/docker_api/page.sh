@@ -15,11 +15,14 @@ exits() {
   [[ $code == "$1" ]]
 }
 
+# shellcheck source=/dev/null
 . ./token.sh
+# shellcheck source=/dev/null
 . ./connect.sh
 export -f api
 export NODE_EXTRA_CA_CERTS=ca.pem
 for program in 'bash -eo pipefail curl.sh' 'bash -e python.sh' 'node deploy.mjs shop.json'; do
+  # shellcheck disable=SC2086  # several words
   exits 0 timeout 120 $program
   grep -x open out
   while [[ $(ctl get projects -o name) ]]; do sleep 0.2; done

@@ -8,7 +8,7 @@ use super::source::tokens;
 use super::tree::{File, files, root};
 
 /// Licences that allow handing out one static program under Apache-2.0.
-const LICENCES: [&str; 12] = [
+const LICENCES: [&str; 13] = [
     "0BSD",
     "Apache-2.0",
     "BSD-2-Clause",
@@ -20,11 +20,12 @@ const LICENCES: [&str; 12] = [
     "MIT-0",
     "MPL-2.0",
     "Unicode-3.0",
+    "WTFPL",
     "Zlib",
 ];
 
-/// Dependencies that only generated code names, by the directory of their package.
-const GENERATED_USERS: [(&str, &str); 1] = [("proto/", "tonic-prost")];
+/// Dependencies that are used without being named: by generated code, or because their library has another name.
+const UNNAMED: [(&str, &str); 2] = [("proto/", "tonic-prost"), ("agent/gateway/", "md-5")];
 
 /// The lines of `cargo tree ARGUMENTS`, each package once.
 fn tree(arguments: &str) -> BTreeSet<String> {
@@ -104,7 +105,7 @@ fn unused(manifest: &File, sources: &[File]) -> Vec<String> {
             }
         }
     }
-    let is_used = |name: &str| named.contains(&name.replace('_', "-")) || GENERATED_USERS.contains(&(directory, name));
+    let is_used = |name: &str| named.contains(&name.replace('_', "-")) || UNNAMED.contains(&(directory, name));
     let unused = declared(&manifest.text).filter(|name| !is_used(name));
     unused.map(|name| format!("{}: nothing uses `{name}`: remove it", manifest.path)).collect()
 }
