@@ -46,7 +46,7 @@ update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of w
 .PHONY: gateway gateway-bench
 gateway: ## the gateway's tests at full length: 1 000 000 requests, 20 updates, 10 000 000 fuzzed requests; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_CERTIFICATE_SECONDS=180 \
-	  packaging/test --profile long -E 'binary(docker_gateway)'
+	  packaging/test --profile long -E 'binary(docker) & test(/^gateway::/)'
 	WHERRY_FUZZ=10000000 cargo test --profile fuzz --locked -p gateway fuzz
 
 gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those three and wrk
@@ -55,17 +55,17 @@ gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those
 
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
-	  packaging/test --profile long -E 'binary(docker_network)'
+	  packaging/test --profile long -E 'binary(docker) & test(/^network::/)'
 
 .PHONY: api
 api: ## 100 000 requests made from the OpenAPI description, schemathesis, and a generated client; needs root
-	WHERRY_REQUESTS=100000 WHERRY_API_TOOLS=1 packaging/test --profile long -E 'binary(docker_api)'
+	WHERRY_REQUESTS=100000 WHERRY_API_TOOLS=1 packaging/test --profile long -E 'binary(docker) & test(/^api::/)'
 
 stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
 
 hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root
-	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 packaging/test --profile long -E 'binary(docker_hosts)'
+	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 packaging/test --profile long -E 'binary(docker) & test(/^hosts::/)'
 
 upgrade-check: ## does today's build take over from an earlier one without restarting a container? builds both
 	@packaging/upgrade-check
@@ -83,7 +83,7 @@ known-bugs: ## put known bugs back, one at a time: a test must catch each; needs
 	@tests/known-bugs/run
 
 power-cuts: ## servers lose their power CUTS=200 times under a writer, and are killed while they open; needs root and /dev/fuse
-	WHERRY_CUTS=$(or $(CUTS),200) cargo test --workspace --test power_cuts -- --nocapture
+	WHERRY_CUTS=$(or $(CUTS),200) cargo test --workspace --test cluster power_cuts:: -- --nocapture
 
 sim: ## 10 000 simulated clusters with faults, and 2 000 groups of servers; a seed is a bug report
 	cargo run -p tests --bin sim -- --seeds 10000

@@ -6,18 +6,19 @@
 //! `lab`: servers as processes on hosts of their own.
 //! `disk`: what a server keeps its data on, and how that fails; `writer`: who was told that a write is done.
 //! `crowd`: a thousand who write at once.
-//! `bench`: what `make bench` measures.
+//! `many_services`: the endpoints of thousands of services. `own_process`: for a test that changes its whole process.
 //! `council`: several servers in this process.
 //! `site`: a server with TCP doors, and who joins it.
-//! `docker`: the real `ctl` on the real engine; the tests that use it are `tests/docker_*.rs`, one file per promise.
+//! `docker`: the real `ctl` on the real engine; the tests that use it are in `tests/docker`, one file per promise.
 
-pub mod bench;
 pub mod council;
 pub mod crowd;
 pub mod disk;
 pub mod docker;
 pub mod invariants;
 pub mod lab;
+pub mod many_services;
+pub mod own_process;
 pub mod scenario;
 pub mod sim;
 pub mod site;

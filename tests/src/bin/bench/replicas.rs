@@ -1,0 +1,91 @@
+//! 30 replicas on three hosts from the call to all running, against the engines alone making the like of them, in turns.
+//!
+//! Both sides: the same image and process, a static address on a bridge network of its own, a read-only file mounted.
+//! Both end at the last container's event `start`.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use serde_json::json;
+use tests::docker::cluster::Cluster;
+use tests::docker::dev::{project, service};
+use tests::docker::engine::{post_at, wall_ns};
+use tests::docker::host::Host;
+use tests::docker::{IMAGE, until_true};
+
+use crate::report::{Report, Values};
+
+const REPLICAS: usize = 30;
+const HOSTS: usize = 3;
+const ROUNDS: usize = 5;
+/// How many containers each engine alone is asked for at once. The best is what we are measured by.
+const WIDTHS: [usize; 3] = [2, 4, 8];
+const SCRIPT: &str = "exec sleep 1000000";
+
+pub fn run(report: &Report) {
+    report.part("replicas: 30 on three hosts, from the call to running");
+    let (cluster, plain) = (Cluster::of(HOSTS), Cluster::wired(HOSTS));
+    for host in &plain.hosts {
+        host.engine.docker(&["network", "create", "--subnet", "10.254.77.0/24", "plain"]);
+        std::fs::write(host.engine.beside().join("resolv.conf"), "nameserver 10.254.77.1\n").expect("writable");
+    }
+    let rounds = [(); ROUNDS].map(|()| (ours(&cluster.hosts), WIDTHS.map(|width| alone(&plain.hosts, width))));
+    let mine = Values::ms(&rounds.map(|round| round.0));
+    for (at, width) in WIDTHS.iter().enumerate() {
+        let (beside, theirs) = (format!("the engines alone, {width} at once"), rounds.map(|round| round.1[at]));
+        report.against(&format!("{REPLICAS} replicas, call to running"), &mine, &beside, &Values::ms(&theirs), "ms");
+    }
+}
+
+fn ours(hosts: &[Host]) -> Duration {
+    let web = service("web", SCRIPT, &format!("    scale: {REPLICAS}\n    stop_signal: SIGKILL\n"));
+    let took = until_last_start(hosts, || drop(hosts[0].apply(&project("p", &[web]))));
+    hosts[0].ctl(&["delete", "project", "p", "--yes"]).expect(0);
+    until_true("its containers are gone", || hosts.iter().all(|host| host.engine.docker(&["ps", "-aq"]).is_empty()));
+    took
+}
+
+fn alone(hosts: &[Host], width: usize) -> Duration {
+    let counters = [const { AtomicUsize::new(0) }; HOSTS];
+    let took = until_last_start(hosts, || {
+        std::thread::scope(|scope| {
+            for (host, made) in hosts.iter().zip(&counters).cycle().take(HOSTS * width) {
+                let numbers = std::iter::repeat_with(|| made.fetch_add(1, Ordering::Relaxed));
+                scope.spawn(move || {
+                    numbers.take_while(|n| *n < REPLICAS / HOSTS).for_each(|n| create_and_start(host, n))
+                });
+            }
+        });
+    });
+    for host in hosts {
+        let ids = host.engine.docker(&["ps", "-aq"]);
+        host.engine.docker(&["rm", "--force"].into_iter().chain(ids.lines()).collect::<Vec<_>>());
+    }
+    took
+}
+
+fn create_and_start(host: &Host, number: usize) {
+    let mount = format!("{}/resolv.conf:/etc/resolv.conf:ro", host.engine.beside().display());
+    let endpoint = json!({ "IPAMConfig": { "IPv4Address": format!("10.254.77.{}", number + 10) } });
+    let body = json!({
+        "Image": IMAGE,
+        "Hostname": format!("web-{number}"),
+        "Entrypoint": ["/bin/sh", "-c", SCRIPT],
+        "HostConfig": { "NetworkMode": "plain", "Binds": [mount] },
+        "NetworkingConfig": { "EndpointsConfig": { "plain": endpoint } },
+    });
+    post_at(&host.engine.socket(), &format!("/containers/create?name=web-{number}"), &body.to_string());
+    post_at(&host.engine.socket(), &format!("/containers/web-{number}/start"), "");
+}
+
+fn until_last_start(hosts: &[Host], start_all: impl FnOnce()) -> Duration {
+    let seconds = |ns: u128| format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000);
+    let begun = wall_ns();
+    start_all();
+    let (since, until) = (seconds(begun), seconds(wall_ns()));
+    let ask = ["events", "--since", &since, "--until", &until, "--filter", "event=start", "--format", "{{.TimeNano}}"];
+    let events: Vec<String> = hosts.iter().map(|host| host.engine.docker(&ask)).collect();
+    let starts: Vec<u128> = events.iter().flat_map(|text| text.lines()).map(|at| at.parse().expect("a time")).collect();
+    assert_eq!(starts.len(), REPLICAS, "each was started once");
+    Duration::from_nanos_u128(starts.iter().max().expect("there are some") - begun)
+}

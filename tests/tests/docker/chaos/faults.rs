@@ -1,0 +1,265 @@
+//! The faults. `inject` returns only when it has seen its fault happen.
+
+use std::path::{Path, PathBuf};
+
+use proto::v1;
+use rustix::process::{Signal, kill_process};
+use tests::disk::{Fault as DiskFault, Survivors};
+use tests::lab::Lab;
+use tests::site::{now_ms, until};
+
+use crate::chaos::links::{SlowLink, Undo, drop_packets, isolate};
+use crate::chaos::resources::MemoryLimit;
+use crate::chaos::witness::FENCED;
+use crate::chaos::world::{ALL, World};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    Kill,
+    Pause,
+    Partition,
+    /// A server receives nothing.
+    Deaf,
+    /// A server sends nothing.
+    Mute,
+    /// Two servers do not reach each other; the third reaches both.
+    Bridge,
+    PacketLoss,
+    Delay,
+    SlowDisk,
+    FullDisk,
+    FailingSync,
+    /// A follower's disk only pretends to sync, then loses power.
+    LyingDisk,
+    /// Of all servers that are not spared.
+    PowerCut,
+    ClockJump,
+    OutOfMemory,
+    /// A server loses its disk, is removed, and joins as a new one.
+    Replacement,
+    AgentKill,
+    /// Two of the three nodes are cut off.
+    MostNodesCut,
+    AgentPause,
+    EngineRestart,
+    /// Of the node that has the fenced task.
+    HostLoss,
+}
+
+use Fault::*;
+
+pub const FAULTS: [Fault; 21] = [
+    Kill,
+    Pause,
+    Partition,
+    Deaf,
+    Mute,
+    Bridge,
+    PacketLoss,
+    Delay,
+    SlowDisk,
+    FullDisk,
+    FailingSync,
+    LyingDisk,
+    PowerCut,
+    ClockJump,
+    OutOfMemory,
+    Replacement,
+    AgentKill,
+    MostNodesCut,
+    AgentPause,
+    EngineRestart,
+    HostLoss,
+];
+
+/// Those that can strike, and show it, whatever else is wrong.
+pub const OVERLAPPING: [Fault; 5] = [Kill, Pause, Partition, PacketLoss, AgentKill];
+
+impl Fault {
+    /// Whether it gives the cluster cause to start or stop containers.
+    pub fn may_touch_containers(self) -> bool {
+        matches!(self, AgentPause | EngineRestart | HostLoss)
+    }
+
+    pub fn ends_a_process(self) -> bool {
+        matches!(self, Kill | FullDisk | FailingSync | LyingDisk | ClockJump | OutOfMemory | Replacement | AgentKill)
+    }
+
+    /// Raft promises nothing if a disk lies while another server fails. The others leave no server to strike.
+    pub fn allows_overlap(self) -> bool {
+        !matches!(self, LyingDisk | PowerCut | Replacement)
+    }
+}
+
+/// What ends a fault.
+pub enum Remedy {
+    Start(Vec<usize>),
+    Resume(usize),
+    Unblock(Undo),
+    SpeedUp(SlowLink),
+    MendDisk(usize),
+    SetClock(usize),
+    StartAgent(usize),
+    ResumeAgent(usize),
+    StartEngine(usize),
+}
+
+/// Strikes server or node `at`. A power cut strikes the servers `mortal`.
+pub async fn inject(world: &mut World, fault: Fault, at: usize, mortal: &[usize], seed: u64) -> Remedy {
+    let (lab, next) = (&mut world.lab, (at + 1) % ALL.len());
+    let drops = |matches: &[String]| Remedy::Unblock(drop_packets(lab, matches));
+    match fault {
+        Partition => return Remedy::Unblock(isolate(lab, &format!("p{at}"))),
+        Deaf => return drops(&[format!("oifname p{at}")]),
+        Mute => return drops(&[format!("iifname p{at}")]),
+        Bridge => return drops(&[format!("iifname {{ p{at}, p{next} }} oifname {{ p{at}, p{next} }}")]),
+        PacketLoss => {
+            return drops(&["iifname", "oifname"].map(|way| format!("{way} p{at} numgen random mod 100 < 10")));
+        }
+        Delay => return Remedy::SpeedUp(SlowLink::to(lab, at)),
+        Pause => {
+            lab.pause(at);
+            return Remedy::Resume(at);
+        }
+        SlowDisk => {
+            strike_disk(lab, at, DiskFault::SyncLate(50 + seed % 400)).await;
+            return Remedy::MendDisk(at);
+        }
+        PowerCut => {
+            lab.cut_power(mortal, if seed.is_multiple_of(2) { Survivors::None } else { Survivors::Half(seed) });
+            return Remedy::Start(mortal.to_vec());
+        }
+        ClockJump => return jump_clock(lab, at).await,
+        AgentKill | MostNodesCut | AgentPause | EngineRestart | HostLoss => return strike_node(world, fault, at).await,
+        Kill => lab.kill(at),
+        FullDisk => {
+            lab.disk(at).set_fault(DiskFault::Full);
+            ends_with(lab, at, "No space left").await;
+        }
+        FailingSync => {
+            lab.disk(at).set_fault(DiskFault::SyncFails);
+            ends_with(lab, at, "Input/output error").await;
+        }
+        LyingDisk => {
+            strike_disk(lab, at, DiskFault::SyncLies).await;
+            lab.cut_power(&[at], Survivors::None);
+        }
+        OutOfMemory => {
+            let limit = MemoryLimit::on(lab.process(at));
+            until("it hits the limit", async || limit.was_hit().then_some(())).await;
+            lab.kill(at);
+        }
+        Replacement => replace(lab, at).await,
+    }
+    Remedy::Start(vec![at])
+}
+
+async fn strike_node(world: &mut World, fault: Fault, at: usize) -> Remedy {
+    let remedy = match fault {
+        AgentKill => {
+            world.nodes[at].kill_agent();
+            return Remedy::StartAgent(at);
+        }
+        EngineRestart => {
+            world.nodes[at].engine.stop();
+            return Remedy::StartEngine(at);
+        }
+        AgentPause => {
+            kill_process(world.nodes[at].agent(), Signal::STOP).expect("it runs");
+            Remedy::ResumeAgent(at)
+        }
+        MostNodesCut => Remedy::Unblock(isolate(&world.lab, &format!("n{at}, n{}", (at + 1) % ALL.len()))),
+        _ => return lose_fenced_host(world).await,
+    };
+    let id = world.node_id(at);
+    let is_lost = |node: &v1::Node| node.state == "down" && node.info.iter().all(|info| info.id == id);
+    world.until("the node counts as lost", |found| found.nodes.iter().any(is_lost)).await;
+    remedy
+}
+
+async fn lose_fenced_host(world: &World) -> Remedy {
+    let node = |found: &v1::Snapshot| {
+        let runs = |task: &&v1::Task| task.state == "ready" && task.service.iter().all(|key| key.service == FENCED);
+        found.tasks.iter().find(runs).map(|task| task.node.clone())
+    };
+    let before = node(&world.until("the fenced task runs", |found| node(found).is_some()).await);
+    let at = ALL.into_iter().find(|at| Some(world.node_id(*at)) == before).expect("one of the nodes");
+    let cut = isolate(&world.lab, &format!("n{at}"));
+    world.until("it runs elsewhere", |found| node(found).is_some() && node(found) != before).await;
+    Remedy::Unblock(cut)
+}
+
+async fn strike_disk(lab: &Lab, at: usize, fault: DiskFault) {
+    let before = lab.disk(at).struck();
+    lab.disk(at).set_fault(fault);
+    until("syncs are struck", async || (lab.disk(at).struck() > before + 2).then_some(())).await;
+}
+
+async fn ends_with(lab: &mut Lab, at: usize, words: &str) {
+    assert!(!lab.ended(at).await && lab.log(at).lines().rev().take(10).any(|line| line.contains(words)), "{words}");
+    lab.disk(at).set_fault(DiskFault::None);
+}
+
+async fn replace(lab: &mut Lab, at: usize) {
+    let id = lab.id(at);
+    lab.kill(at);
+    lab.wipe(at);
+    let lab = &*lab;
+    until("it is removed", async || {
+        lab.ctl(0, &["server", "remove", &id]);
+        lab.servers_seen(0).await?.iter().all(|server| server.id != id).then_some(())
+    })
+    .await;
+}
+
+/// Unlinks the shared memory of libfaketime, which a process that is killed would leave behind.
+async fn start(lab: &mut Lab, at: usize) {
+    lab.start(at).await;
+    for name in ["faketime_shm", "sem.faketime_sem"] {
+        let _ = std::fs::remove_file(format!("/dev/shm/{name}_{}", lab.process(at).as_raw_nonzero()));
+    }
+}
+
+fn clock_file(lab: &Lab, at: usize) -> PathBuf {
+    lab.dir().join(format!("clock{at}"))
+}
+
+/// Half an hour forward, for this process alone. The first time, that takes a restart with libfaketime.
+async fn jump_clock(lab: &mut Lab, at: usize) -> Remedy {
+    let file = clock_file(lab, at);
+    if !file.exists() {
+        let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+        assert!(Path::new(&library).exists(), "{library} is missing: install libfaketime");
+        std::fs::write(&file, "+0").expect("writes");
+        lab.set_variable(at, "LD_PRELOAD", &library);
+        lab.set_variable(at, "FAKETIME_TIMESTAMP_FILE", &file.display().to_string());
+        ["FAKETIME_CACHE_DURATION", "FAKETIME_DONT_FAKE_MONOTONIC"]
+            .iter()
+            .for_each(|name| lab.set_variable(at, name, "1"));
+        lab.kill(at);
+        start(lab, at).await;
+    }
+    std::fs::write(&file, "+1800").expect("writes");
+    let lab = &*lab;
+    until("its clock has jumped", async || (lab.stale(at).await?.at_unix_ms > now_ms() + 1_700_000).then_some(()))
+        .await;
+    Remedy::SetClock(at)
+}
+
+pub async fn heal(world: &mut World, remedy: Remedy) {
+    match remedy {
+        Remedy::Start(servers) => {
+            for at in servers {
+                start(&mut world.lab, at).await;
+            }
+        }
+        Remedy::Resume(at) => world.lab.resume(at),
+        Remedy::Unblock(rules) => drop(rules),
+        Remedy::SpeedUp(link) => drop(link),
+        Remedy::MendDisk(at) => world.lab.disk(at).set_fault(DiskFault::None),
+        Remedy::SetClock(at) => std::fs::write(clock_file(&world.lab, at), "+0").expect("writes"),
+        Remedy::StartAgent(at) => world.nodes[at].start_agent(),
+        Remedy::ResumeAgent(at) => kill_process(world.nodes[at].agent(), Signal::CONT).expect("it is there"),
+        Remedy::StartEngine(at) => world.nodes[at].engine.begin(),
+    }
+}

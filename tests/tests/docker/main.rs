@@ -1,0 +1,36 @@
+//! The tests that need a Docker Engine and root: one file or folder for each promise. `make test` sets up what they need.
+
+mod api;
+mod bad_release;
+mod bad_update;
+mod beside;
+mod canary;
+mod chaos;
+mod compose;
+mod data;
+mod ends;
+mod examples;
+mod firewall;
+mod gateway;
+mod hosts;
+mod images;
+mod keys;
+mod kill_nine;
+mod leaves_nothing;
+mod logs;
+mod names;
+mod network;
+mod node;
+mod ports;
+mod refusals;
+mod restarts;
+mod runtime;
+mod servers_gone;
+mod shop;
+mod stack;
+mod strangers;
+mod torture;
+mod two_hosts;
+mod update_load;
+mod upgrade;
+mod verbs;

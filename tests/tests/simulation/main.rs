@@ -1,0 +1,9 @@
+//! The tests that start no server and open no socket: simulated clusters, scenarios, fuzzing, and Compose keys.
+
+mod council_sim;
+mod fuzz;
+mod keys;
+mod manifests;
+mod plan_is_apply;
+mod scenarios;
+mod sim;
