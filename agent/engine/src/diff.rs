@@ -13,7 +13,7 @@ use proto::task_state::Phase;
 
 use super::action::{Action, Step};
 use super::memory::{Memory, TaskMemory};
-use super::observed::{Container, ContainerState, Observed};
+use super::observed::{Container, ContainerState, Observed, current};
 use super::task_state::{self, CreateOptions, NextStep};
 use super::volumes;
 
@@ -75,7 +75,7 @@ fn next(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, task:
     let blocked = is_blocked(set, assignment, observed);
     let making = || CreateOptions {
         names: names(set, assignment).to_vec(),
-        volumes: volumes::handed_over(set, assignment, observed, task),
+        volumes: volumes::handed_over(set, assignment, observed, &task.status),
     };
     match task_state::next(assignment, observed, task, blocked, making, now) {
         NextStep::Do(Step::Start { container }) if volumes::are_taken(set, assignment, observed, &container) => {
@@ -97,7 +97,7 @@ fn without_network<'a>(assignment: &Assignment, observed: &'a Observed, task: &T
     let since =
         |c: &Container| if let ContainerState::Running { started_at, .. } = c.state { Some(started_at) } else { None };
     let owner = assignment.network_service().filter(|_| task.busy.is_none() && !task.unsure)?;
-    let container = task_state::current(assignment, observed)?;
+    let container = current(assignment, observed)?;
     let joined_at = since(container)?;
     let mut owners = observed.containers().filter(|c| c.service == owner && c.state.needs_stop());
     owners.all(|owner| since(owner) > Some(joined_at)).then_some(container)
@@ -112,7 +112,7 @@ fn rename(
     now: Time,
 ) -> Option<Step> {
     let is_idle = task.busy.is_none() && !task.unsure && task.renaming.not_before.is_none_or(|at| at <= now);
-    let container = task_state::current(assignment, observed)
+    let container = current(assignment, observed)
         .filter(|c| is_idle && !matches!(c.state, ContainerState::Transitional(_) | ContainerState::Dead))?;
     let [expected, aside] = names(set, assignment);
     let name = match assignment.desired {

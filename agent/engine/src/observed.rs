@@ -3,6 +3,7 @@
 //! Complete only after a full list. A container is dropped only if a full list lacks it or Docker reports it as not
 //! found. Filled by the worker, read by `diff`.
 
+use proto::assignment::Assignment;
 use proto::id::{ServiceKey, Slot, TaskId};
 use proto::revision::Wall;
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,5 +131,27 @@ impl Observed {
     /// Marks the cache as stale when Docker is unreachable. `diff` does nothing until the next full list.
     pub fn doubt(&mut self) {
         self.complete = false;
+    }
+}
+
+/// Whether the container was created from the current assignment.
+fn matches(assignment: &Assignment, container: &Container) -> bool {
+    container.task == assignment.task
+        && container.spec_hash == assignment.spec_hash
+        && container.generation == assignment.generation
+}
+
+/// The container that matches the current assignment, preferring a running one.
+pub fn current<'a>(assignment: &Assignment, observed: &'a Observed) -> Option<&'a Container> {
+    observed.of_task(assignment.task).filter(|c| matches(assignment, c)).max_by_key(|c| (rank(&c.state), &c.id))
+}
+
+fn rank(state: &ContainerState) -> u8 {
+    match state {
+        ContainerState::Dead => 0,
+        ContainerState::Created => 1,
+        ContainerState::Exited(_) => 2,
+        ContainerState::Transitional(_) => 3,
+        ContainerState::Running { .. } => 4,
     }
 }

@@ -9,7 +9,7 @@ use proto::task_state::Phase;
 use super::action::Step;
 use super::health::{self, Effective};
 use super::memory::TaskMemory;
-use super::observed::{Container, ContainerState, Observed, VolumesByPath};
+use super::observed::{Container, ContainerState, Observed, VolumesByPath, current};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateOptions {
@@ -26,28 +26,6 @@ pub enum NextStep {
     Wait(Time),
     /// Nothing to do until the next event.
     Rest,
-}
-
-/// Whether the container was created from the current assignment.
-pub fn matches(assignment: &Assignment, container: &Container) -> bool {
-    container.task == assignment.task
-        && container.spec_hash == assignment.spec_hash
-        && container.generation == assignment.generation
-}
-
-/// The container that matches the current assignment, preferring a running one.
-pub fn current<'a>(assignment: &Assignment, observed: &'a Observed) -> Option<&'a Container> {
-    observed.of_task(assignment.task).filter(|c| matches(assignment, c)).max_by_key(|c| (rank(&c.state), &c.id))
-}
-
-fn rank(state: &ContainerState) -> u8 {
-    match state {
-        ContainerState::Dead => 0,
-        ContainerState::Created => 1,
-        ContainerState::Exited(_) => 2,
-        ContainerState::Transitional(_) => 3,
-        ContainerState::Running { .. } => 4,
-    }
 }
 
 /// The task's next step. `blocked`: an old container in its slot must go first. `making`: called if one is created.

@@ -5,8 +5,8 @@
 
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::spec::ContainerSpec;
+use proto::task_state::TaskStatus;
 
-use super::memory::TaskMemory;
 use super::observed::{Container, Observed, VolumesByPath};
 
 /// The container's anonymous volumes.
@@ -21,13 +21,13 @@ pub fn handed_over(
     set: &AssignmentSet,
     assignment: &Assignment,
     observed: &Observed,
-    memory: &TaskMemory,
+    status: &TaskStatus,
 ) -> VolumesByPath {
     let others = observed.containers().filter(|c| c.task != assignment.task && is_of_slot(assignment, c));
     let others = others.filter_map(|c| Some(unnamed(&set.tasks.get(&c.task)?.container, c)));
     let mut volumes: VolumesByPath = others.flatten().collect();
     volumes.extend(assignment.slot_volumes.clone());
-    volumes.extend(memory.status.volumes.clone());
+    volumes.extend(status.volumes.clone());
     volumes
 }
 

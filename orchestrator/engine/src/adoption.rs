@@ -1,6 +1,6 @@
 //! Around adoption: a node's report as commands, who has not reported, and what adopting would change.
 //!
-//! `state/apply/recovery` does the adopting.
+//! `apply/recovery` does the adopting, and `preview::adoption` tries it on a copy of State.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,9 @@ use proto::label::{self, LabelsByName};
 use proto::node::NodeInfo;
 use proto::task_state::TaskStatus;
 
+use crate::command::Command;
 use crate::model::{FoundNode, FoundTask, RecoveryStep, Service, VolumeKey};
-use crate::{Command, Stamped, State, apply};
+use crate::state::State;
 
 /// A service as adoption leaves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,13 +89,6 @@ pub fn missing(state: &State) -> Vec<String> {
 pub fn waiting(state: &State) -> impl Iterator<Item = NodeId> {
     let held = state.recovery().into_iter().flat_map(|r| r.reported.iter().copied().filter(|node| r.holds(*node)));
     held.filter(|node| state.node(*node).is_some())
-}
-
-/// Adopts on a copy of State.
-pub fn preview(state: &State) -> Vec<AdoptedService> {
-    let (mut after, command) = (state.clone(), Command::Recover { step: RecoveryStep::Adopt { force: true } });
-    apply(&mut after, &Stamped { at: state.clock(), wall: state.wall(), request: None, by: None, command });
-    compare(state, &after)
 }
 
 pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {

@@ -4,8 +4,8 @@ use proto::revision::Wall;
 use proto::route::{AcmeSettings, ChallengeKind, LETS_ENCRYPT_STAGING, is_local_name, wildcard_of};
 use std::collections::BTreeSet;
 
-use crate::gateway::{Obstacles, routes};
 use crate::model::gateway::{GatewayState, ManagedCertificate, OrderFailure};
+use crate::routes::{Obstacles, routes};
 use crate::state::State;
 
 /// After the first, second, ... failure in a row. Let's Encrypt allows five failed checks of a name in an hour.

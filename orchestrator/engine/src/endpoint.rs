@@ -125,7 +125,7 @@ fn entry(state: &State, service: &Service, internal: &BTreeSet<String>) -> Servi
     ServiceEndpoints {
         ports: named_ports(service),
         endpoints: state.tasks_of(&service.key).filter_map(|t| endpoint(state, t, is_served)).collect(),
-        aliases: aliases(service),
+        aliases: networks::aliases(service),
         links: service.spec.links.clone(),
         network: network(state, service, internal),
     }
@@ -192,13 +192,6 @@ fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
         incarnation: task.status.incarnation,
         sequence: task.status.sequence,
     })
-}
-
-/// The aliases on all its networks, its `container_name` and its `hostname`.
-pub(crate) fn aliases(service: &Service) -> BTreeSet<String> {
-    let container = &service.spec.container;
-    let own = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());
-    service.spec.aliases.values().flatten().cloned().chain(own).collect()
 }
 
 fn named_ports(service: &Service) -> Vec<NamedPort> {

@@ -5,7 +5,7 @@
 //! confirmed its stop or was fenced off. A node counts a lease from before it asked, the cluster from the log entry of
 //! the renewal, and cluster time never runs faster than real time: so a lease ends on the node first.
 //!
-//! Read by `reconcile`, `state/apply`, `explain` and the dispatcher.
+//! Read by `reconcile`, `apply`, `explain` and the dispatcher.
 
 use proto::id::{NodeId, TaskId};
 use proto::limits::LEASE_MS;

@@ -2,63 +2,14 @@
 
 use proto::gateway::{CertificateSource, GatewayTable, ServiceRoute};
 use proto::id::ServiceKey;
-use proto::route::{AcmeSettings, ForwardAuth, GatewaySettings, LabelRoutes, Route, RouteScheme, is_label_proxy};
-use proto::spec::{Protocol, ServiceSpec};
+use proto::route::{AcmeSettings, ForwardAuth, GatewaySettings, Route, RouteScheme, is_label_proxy};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::endpoint::aliases;
 use crate::model::{Service, Task};
-use crate::networks;
+use crate::networks::{self, aliases};
+use crate::routes::{Obstacles, publishes, routes};
 use crate::state::State;
-
-/// What keeps the gateway from serving routes, in words.
-#[derive(Debug)]
-pub struct Obstacles {
-    pub labels: Option<String>,
-    pub http: Option<String>,
-    pub https: Option<String>,
-}
-
-impl Obstacles {
-    pub fn of(state: &State) -> Obstacles {
-        let settings = &state.gateway().settings;
-        let find = |applies: &dyn Fn(&ServiceSpec) -> bool| state.services().find(|s| applies(&s.spec)).map(|s| &s.key);
-        let of_port = |setting: &str, port: Option<u16>| match port {
-            None => Some(format!("the gateway's setting `{setting}` is off")),
-            Some(port) => find(&|spec| publishes(spec, port)).map(|key| format!("port {port} is published by {key}")),
-        };
-        let labels = match settings.labels {
-            LabelRoutes::On => None,
-            LabelRoutes::Off => Some("the gateway's setting `labels` is off".to_owned()),
-            LabelRoutes::Auto => {
-                find(&|spec| is_label_proxy(&spec.container.image)).map(|key| format!("labels are left to {key}"))
-            }
-        };
-        Obstacles {
-            labels,
-            http: of_port("http-port", settings.http_port),
-            https: of_port("https-port", settings.https_port),
-        }
-    }
-
-    /// Why the route is not served at all.
-    pub fn to(&self, route: &Route) -> Option<&String> {
-        self.labels.as_ref().filter(|_| route.from_labels).or(match route.scheme {
-            RouteScheme::Http => self.http.as_ref(),
-            RouteScheme::Both => self.http.as_ref().and(self.https.as_ref()),
-            RouteScheme::Https | RouteScheme::Passthrough => self.https.as_ref(),
-        })
-    }
-}
-
-pub fn publishes(spec: &ServiceSpec, port: u16) -> bool {
-    spec.ports.iter().any(|published| published.published == port && published.protocol == Protocol::Tcp)
-}
-
-pub fn routes(state: &State) -> impl Iterator<Item = (&ServiceKey, &Route)> {
-    state.services().filter(|s| !s.removing).flat_map(|s| s.spec.routes.iter().map(|route| (&s.key, route)))
-}
 
 pub fn table(state: &State) -> GatewayTable {
     let (obstacles, gateway) = (Obstacles::of(state), state.gateway());

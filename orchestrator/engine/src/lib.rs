@@ -4,10 +4,22 @@
 //! and it has no side effects. `reconcile` is level-triggered, and its plan fully specifies each change. A test limits
 //! imports to the pure parts of std, serde, thiserror, imbl and proto's domain types. Called by `raft` (apply),
 //! `leader` (reconcile, next_deadline), `dispatcher` and `api` (derived views).
+//!
+//! # Layers
+//! The modules form no import cycles. A module imports only from its own layer and the layers before it:
+//!
+//! 1. Data: `model`, `outcome`, `words` and `state`.
+//! 2. Entries of the log: `reason`, `plan` and `command`.
+//! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
+//!    `slot_set`, `networks`, `routes`, `certificates`, `gateway`, `images` and `adoption`.
+//! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`, `endpoint`,
+//!    `overlay` and `affected_nodes`.
+//! 5. Views for operators: `explain` and `preview`.
 
 pub mod admission;
 pub mod adoption;
 pub mod affected_nodes;
+pub mod apply;
 pub mod assignment;
 pub mod certificates;
 pub mod command;
@@ -28,9 +40,12 @@ pub mod preview;
 pub mod reason;
 pub mod rebalance;
 pub mod reconcile;
+pub mod routes;
+pub mod slot_set;
 pub mod state;
 pub mod words;
 
+pub use apply::apply;
 pub use assignment::{AssignmentProjection, assignments};
 pub use command::{Command, Stamped, Steer};
 pub use endpoint::{EndpointProjection, endpoints};
@@ -39,7 +54,6 @@ pub use outcome::{Outcome, Rejection};
 pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
-pub use state::apply::apply;
 pub use state::{
     FAILOVER, FIRST_RELEASE, NETWORK_CONDITIONS, NODE_REMOVAL, SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
 };

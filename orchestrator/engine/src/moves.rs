@@ -1,13 +1,12 @@
-//! Which tasks are to leave a node that is up, which cannot, and the forecast of a drain.
+//! Decides which tasks are to leave a node that is up, and which cannot.
 //!
 //! A move is a replacement in the same slot on another node; `reconcile/moves` carries it out.
 
-use proto::id::{NodeId, Slot, TaskId};
+use proto::id::{NodeId, Slot};
 use proto::spec::{OnLost, UpdateOrder};
 
-use crate::explain;
 use crate::model::{Node, Service, Task, Volume};
-use crate::placement::{FreeCapacity, Placer, Refusal, filter};
+use crate::placement::{FreeCapacity, Refusal, filter};
 use crate::reason::Reason;
 use crate::state::State;
 
@@ -87,61 +86,4 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
         }
     }
     Ok(())
-}
-
-/// What a drain does with a task.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Forecast {
-    pub task: TaskId,
-    pub to: Option<NodeId>,
-    pub stays: bool,
-    pub note: String,
-}
-
-/// What draining the node would do from now on, whether or not that has begun.
-pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
-    let mut placer = Placer::new(state, state.clock());
-    let mut tasks: Vec<_> = active_on(state, node).collect();
-    tasks.sort_by_key(|(service, task)| (service.is_global(), &task.service, task.slot));
-    let mut all: Vec<Forecast> = Vec::new();
-    for (service, task) in tasks {
-        let fate = match service.is_global() {
-            _ if !state.is_node_up(node) => Err(explain::task(state, task).reason),
-            _ if !task.is_wanted() || service.removing || service.is_stopped() => Ok((None, "is stopping".to_owned())),
-            _ if service.is_one_off() => Ok((None, "runs once: the drain waits for its end".to_owned())),
-            true if all.iter().any(|other| other.stays) => Err("global: it stays while other tasks do".to_owned()),
-            true => Ok((None, "global: stops last".to_owned())),
-            false => destination(state, &mut placer, service, task),
-        };
-        let stays = fate.is_err();
-        let (to, note) = fate.unwrap_or_else(|why| (None, why));
-        all.push(Forecast { task: task.id, to, stays, note });
-    }
-    all
-}
-
-fn destination(
-    state: &State,
-    placer: &mut Placer<'_>,
-    service: &Service,
-    task: &Task,
-) -> Result<(Option<NodeId>, String), String> {
-    let mut others = state.tasks_in(&task.service, task.slot).filter(|t| t.node != task.node);
-    if let Some(next) = others.find(|t| t.is_wanted() && state.is_node_up(t.node)) {
-        let judged = explain::task(state, next);
-        let note = format!("its replacement is {}: {}", judged.state, judged.reason);
-        return Ok((Some(next.node), note.trim_end_matches(": ").to_owned()));
-    }
-    if let Some(why) = obstacle(state, service, task) {
-        return Err(why);
-    }
-    if task.spec_hash != service.spec_hash && service.rollout.as_ref().is_some_and(|r| !r.is_running()) {
-        return Err("its update has stopped halfway; see `ctl rollout`".to_owned());
-    }
-    if let Some(owner) = &task.container.isolation.network_of {
-        return Ok((None, format!("follows `{owner}`, whose network it uses")));
-    }
-    let to = placer.choose(service, Some(task.node)).map_err(|why| why.to_string())?;
-    placer.take(to, service);
-    Ok((Some(to), if stops_first(service) { "stops before its replacement starts" } else { "" }.to_owned()))
 }

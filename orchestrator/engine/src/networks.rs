@@ -59,6 +59,13 @@ pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>
     networks
 }
 
+/// The aliases on all its networks, its `container_name` and its `hostname`.
+pub(crate) fn aliases(service: &Service) -> BTreeSet<String> {
+    let container = &service.spec.container;
+    let own = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());
+    service.spec.aliases.values().flatten().cloned().chain(own).collect()
+}
+
 /// The networks that some project declares as internal.
 pub fn internal(state: &State) -> BTreeSet<String> {
     state.services().flat_map(|service| internal_of(service)).collect()

@@ -11,15 +11,16 @@ use proto::states::ServiceState;
 use proto::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeMap;
 
+use super::adoption::{AdoptedService, compare};
+use super::apply::apply;
 use super::command::{Command, Stamped};
 use super::lease::Leases;
 use super::model::node::CLOSED_GRACE_MS;
-use super::model::{Service, Task};
+use super::model::{RecoveryStep, Service, Task};
 use super::outcome::{Outcome, Rejection};
 use super::plan::{Change, Plan, Unplaced};
 use super::reconcile::{next_deadline, reconcile};
 use super::state::State;
-use super::state::apply::apply;
 
 /// Limits on simulated plans, and on consecutive clock advances that change nothing.
 const PLANS_MAX: usize = 400;
@@ -272,4 +273,11 @@ pub fn in_words(state: &State, change: &Change) -> String {
             .nodes()
             .fold(other.to_string(), |text, node| text.replace(&node.info.id.to_string(), &node.info.hostname)),
     }
+}
+
+/// Runs an adoption on a copy of State, and returns the services as it would leave them.
+pub fn adoption(state: &State) -> Vec<AdoptedService> {
+    let (mut after, command) = (state.clone(), Command::Recover { step: RecoveryStep::Adopt { force: true } });
+    apply(&mut after, &Stamped { at: state.clock(), wall: state.wall(), request: None, by: None, command });
+    compare(state, &after)
 }

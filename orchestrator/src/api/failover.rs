@@ -8,8 +8,8 @@ use super::nodes::named;
 use super::{Api, changes};
 use crate::access::CallContext;
 use crate::engine::command::VolumeAction;
+use crate::engine::explain::drain::{Forecast, forecast};
 use crate::engine::model::VolumeKey;
-use crate::engine::moves::{Forecast, forecast};
 use crate::engine::{Command, State, rebalance};
 
 impl Api {

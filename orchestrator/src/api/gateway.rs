@@ -8,7 +8,8 @@ use proto::v1;
 use super::Api;
 use crate::engine::State;
 use crate::engine::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
-use crate::engine::gateway::{port, routes};
+use crate::engine::gateway::port;
+use crate::engine::routes::routes;
 
 impl Api {
     pub(super) fn gateway(&self, request: &v1::GetGatewayRequest) -> v1::GetGatewayResponse {

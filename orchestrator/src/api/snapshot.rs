@@ -14,7 +14,7 @@ use crate::engine::explain;
 use crate::engine::model::{Node, Project, Service, Task, Volume};
 use crate::engine::overlay::overlay_nodes;
 use crate::engine::placement::FreeCapacity;
-use crate::engine::reconcile::SlotSet;
+use crate::engine::slot_set::SlotSet;
 
 /// The whole cluster, or one project. `wall` is the current time, from which clients compute ages.
 pub(super) fn snapshot(

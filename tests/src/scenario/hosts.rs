@@ -2,7 +2,7 @@
 
 use orchestrator::engine::command::{Command, VolumeAction};
 use orchestrator::engine::model::VolumeKey;
-use orchestrator::engine::{failover, moves, rebalance};
+use orchestrator::engine::{explain, failover, rebalance};
 use proto::id::NodeId;
 use proto::node::NodeConditions;
 
@@ -55,7 +55,7 @@ impl World {
     }
 
     fn forecast(&mut self, name: &str) -> Done {
-        for one in moves::forecast(&self.state, self.id(name)?) {
+        for one in explain::drain::forecast(&self.state, self.id(name)?) {
             let to = one.to.map(|to| format!(" to {}", self.state.node_name(to))).unwrap_or_default();
             self.say(
                 format!("{} {}{to}: {}", one.task, if one.stays { "stays" } else { "goes" }, one.note)

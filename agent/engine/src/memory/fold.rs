@@ -13,8 +13,7 @@ use super::post_start::PostStart;
 use super::{Stopping, TaskMemory, is_left, moment, shortened};
 use crate::backoff;
 use crate::health::{self, History};
-use crate::observed::{Container, ContainerState, Exit, Observed};
-use crate::task_state::current;
+use crate::observed::{Container, ContainerState, Exit, Observed, current};
 use crate::volumes;
 
 /// How many start times are remembered per task, to avoid counting a run twice.

@@ -7,8 +7,8 @@ use proto::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;
-use crate::gateway::{Obstacles, publishes, routes};
 use crate::outcome::FieldProblem;
+use crate::routes::{Obstacles, publishes, routes};
 use crate::state::State;
 
 /// All routes travel to each node in one message.

@@ -6,10 +6,10 @@ use proto::id::Slot;
 use proto::states::TaskState;
 
 use super::unplaced::NoNode;
-use super::{Explanation, blocking_gates, task as judge_task};
+use super::{Explanation, task as judge_task};
 use crate::model::{Node, Service};
 use crate::placement::{FreeCapacity, filter};
-use crate::reconcile::{SlotSet, slot_of};
+use crate::slot_set::{SlotSet, slot_of};
 use crate::state::State;
 
 /// Maximum nodes listed individually; the rest are only counted.
@@ -72,7 +72,9 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
             node,
         ) {
             Err(refusal) => format!("slot {slot} has no room: {refusal}"),
-            Ok(()) if blocking_gates(service).next().is_some() => format!("slot {slot} waits for its dependencies"),
+            Ok(()) if service.unmet_dependencies().next().is_some() => {
+                format!("slot {slot} waits for its dependencies")
+            }
             Ok(()) => format!("slot {slot} is placed now"),
         },
     )

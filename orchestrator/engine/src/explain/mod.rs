@@ -13,10 +13,11 @@ use std::collections::BTreeSet;
 
 use super::model::{Node, Service, Task};
 use super::placement::{self, FreeCapacity};
-use super::reconcile::{SlotSet, blocking_gates};
+use super::slot_set::SlotSet;
 use super::state::State;
 use super::words::{exit_words, span};
 
+pub mod drain;
 mod global;
 mod lost;
 pub mod node;
@@ -196,7 +197,7 @@ pub fn service(state: &State, service: &Service) -> Judgement<ServiceState> {
         let text = if text.is_empty() { "its old tasks are handing over".to_owned() } else { text };
         return word(ServiceState::Updating, text);
     }
-    if counts.current == 0 && blocking_gates(service).next().is_some() {
+    if counts.current == 0 && service.unmet_dependencies().next().is_some() {
         return word(ServiceState::Waiting, gate_words(state, service));
     }
     if counts.current_satisfied >= wanted {
@@ -264,7 +265,7 @@ fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, Strin
 
 /// Why a schedulable slot has no task with the current spec.
 fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
-    if blocking_gates(service).next().is_some() {
+    if service.unmet_dependencies().next().is_some() {
         return gate_words(state, service);
     }
     let others: Vec<_> = state.tasks_of(&service.key).filter(|t| t.slot == slot).collect();
@@ -314,7 +315,7 @@ impl<'a> Unplaceable<'a> {
         // A node reports no features until its Docker has answered, so it is too early to tell.
         let is_silent =
             |n: &Node| n.is_up() && n.info.engine_version.is_empty() && n.conditions.engine_problem.is_empty();
-        if blocking_gates(service).next().is_some() || state.nodes().any(|n| is_silent(n)) {
+        if service.unmet_dependencies().next().is_some() || state.nodes().any(|n| is_silent(n)) {
             return None;
         }
         let ask = |home| placement::place_slot(state, ledger, service, home).err().map(|why| why.to_string());
@@ -328,7 +329,7 @@ impl<'a> Unplaceable<'a> {
 /// What holds a service back: `waits for db to be healthy`.
 pub fn gate_words(state: &State, service: &Service) -> String {
     let mut waits: Vec<String> = Vec::new();
-    for (name, dependency) in blocking_gates(service) {
+    for (name, dependency) in service.unmet_dependencies() {
         let condition = match dependency.condition {
             DependencyCondition::Started => "started",
             DependencyCondition::Healthy => "healthy",

@@ -94,7 +94,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
 fn held_back(state: &State, node: &Node) -> Vec<String> {
     let line = |task: &Task, why: String| format!("{}.{}: {why}", task.service, task.slot);
     let lines = if node.draining {
-        let noted = moves::forecast(state, node.info.id).into_iter().filter(|f| !f.note.is_empty());
+        let noted = super::drain::forecast(state, node.info.id).into_iter().filter(|f| !f.note.is_empty());
         noted.filter_map(|f| Some(line(state.task(f.task)?, f.note))).collect()
     } else {
         let free = moves::active_on(state, node.info.id).filter(|(s, t)| t.is_wanted() && !state.is_bound(s, t));

@@ -8,7 +8,8 @@ use proto::states::ServiceState;
 
 use super::{Explanation, Judgement, counts, span, word};
 use crate::model::{Rollout, RolloutState, Service};
-use crate::reconcile::{SlotProgress, SlotSet, progress};
+use crate::reconcile::{SlotProgress, progress};
+use crate::slot_set::SlotSet;
 use crate::state::State;
 use crate::words::ago;
 

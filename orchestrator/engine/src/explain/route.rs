@@ -6,8 +6,8 @@ use proto::route::{Route, wildcard_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
-use crate::gateway::{Obstacles, routes};
 use crate::model::gateway::ManagedCertificate;
+use crate::routes::{Obstacles, routes};
 use crate::state::State;
 use crate::words::span;
 

@@ -12,12 +12,10 @@ use proto::task_state::{Phase, TaskStatus};
 
 use super::global;
 use super::unplaced::{self, NoNode};
-use super::{
-    AS_ASKED, Explanation, Judgement, blocking_gates, counts, gate_words, port_problem, service as judge_service, span,
-};
+use super::{AS_ASKED, Explanation, Judgement, counts, gate_words, port_problem, service as judge_service, span};
 use crate::model::{Event, Service, Task};
 use crate::placement::{self, FreeCapacity};
-use crate::reconcile::SlotSet;
+use crate::slot_set::SlotSet;
 use crate::state::State;
 use crate::words::ago;
 
@@ -304,7 +302,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
             detail: Vec::new(),
         };
     }
-    if blocking_gates(service).next().is_some() {
+    if service.unmet_dependencies().next().is_some() {
         return Explanation {
             now: format!("{name} is waiting"),
             cause: gate_words(state, service),
@@ -342,7 +340,7 @@ fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Ex
 /// Detail lines on why each dependency has not met its condition yet.
 fn held_by(state: &State, service: &Service) -> Vec<String> {
     let mut lines = Vec::new();
-    for (name, dependency) in blocking_gates(service) {
+    for (name, dependency) in service.unmet_dependencies() {
         let key = ServiceKey { project: service.key.project.clone(), service: name.clone() };
         let Some(target) = state.service(&key) else { continue };
         let judged = judge_service(state, target);

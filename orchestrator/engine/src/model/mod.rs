@@ -1,4 +1,4 @@
-//! The object types in State. Plain data: `state/apply` changes them and `explain` describes them.
+//! The object types in State. Plain data: `apply` changes them and `explain` describes them.
 
 pub mod audit;
 pub mod blob;

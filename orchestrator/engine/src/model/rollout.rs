@@ -1,6 +1,6 @@
 //! A rollout's progress and rollback target: everything a new leader needs to continue it.
 //!
-//! Plain data. Driven by `reconcile/rollout`, written by `state/apply/rollout`, described by `explain`.
+//! Plain data. Driven by `reconcile/rollout`, written by `apply/rollout`, described by `explain`.
 
 use proto::id::{ServiceName, Slot, TaskId};
 use proto::revision::{Revision, Time, Wall};

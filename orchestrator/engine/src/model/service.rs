@@ -3,8 +3,8 @@
 use proto::id::{ServiceKey, ServiceName};
 use proto::revision::{Revision, Uid, Wall};
 use proto::spec::{
-    Collision, HealthSpec, MountSource, PortMode, PortSpec, ServiceMode, ServiceSpec, UpdateOrder, UpdateSpec,
-    VolumeSpec,
+    Collision, Dependency, HealthSpec, MountSource, PortMode, PortSpec, ServiceMode, ServiceSpec, UpdateOrder,
+    UpdateSpec, VolumeSpec,
 };
 use proto::task_state::Phase;
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,11 @@ impl Service {
     /// Whether it has one task on each eligible node instead of a number of replicas.
     pub fn is_global(&self) -> bool {
         self.spec.mode == ServiceMode::Global
+    }
+
+    /// The dependencies whose `depends_on` condition has not been met in this generation.
+    pub fn unmet_dependencies(&self) -> impl Iterator<Item = (&ServiceName, &Dependency)> {
+        self.spec.depends_on.iter().filter(|(name, _)| !self.gates.contains_key(*name))
     }
 
     /// Ports that Docker itself binds on the task's host.

@@ -6,10 +6,10 @@ use proto::task_state::Phase;
 use std::collections::BTreeSet;
 
 use super::draft::Draft;
-use super::slot_set::SlotSet;
 use crate::model::{Service, Task};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
+use crate::slot_set::SlotSet;
 use crate::state::State;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
@@ -52,12 +52,7 @@ pub fn is_condition_met(state: &State, target: &Service, condition: DependencyCo
     set.has_any() && slots.len() >= set.count() as usize
 }
 
-/// The dependencies that hold a service back now.
-pub fn blocking_gates(service: &Service) -> impl Iterator<Item = (&ServiceName, &Dependency)> {
-    service.spec.depends_on.iter().filter(|(name, _)| !service.gates.contains_key(*name))
-}
-
 /// Whether all of the service's `depends_on` conditions are met, including those recorded by this plan.
 pub(super) fn may_start(draft: &Draft<'_>, service: &Service) -> bool {
-    blocking_gates(service).all(|(name, _)| draft.opened.contains(&(service.key.clone(), name.clone())))
+    service.unmet_dependencies().all(|(name, _)| draft.opened.contains(&(service.key.clone(), name.clone())))
 }

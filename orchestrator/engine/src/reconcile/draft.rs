@@ -4,12 +4,12 @@ use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use proto::revision::Time;
 use std::collections::BTreeSet;
 
-use super::slot_set::SlotSet;
 use super::worklist::Worklist;
 use crate::model::Service;
 use crate::placement::{self, Placer};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
 use crate::reason::Reason;
+use crate::slot_set::SlotSet;
 use crate::state::State;
 
 /// Changes in one plan at most: keeps its log entry well below the limit. The rest follows in the next.

@@ -7,12 +7,12 @@
 use proto::id::Slot;
 
 use super::draft::Draft;
-use super::slot_set::SlotSet;
 use super::slots::{SlotTasks, Slots, serves};
 use crate::model::{Service, Task};
 use crate::placement::filter::may_hold;
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
+use crate::slot_set::SlotSet;
 
 pub(super) fn stop(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>) {
     let takes_over = slots.values().flat_map(SlotTasks::at_home).any(|t| serves(draft.state, t));

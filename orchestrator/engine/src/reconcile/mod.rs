@@ -2,6 +2,7 @@
 //!
 //! Level-triggered: it reads State and never an event, so startup, failover and normal operation share one code path.
 
+mod blob_references;
 mod dependencies;
 mod draft;
 mod duplicates;
@@ -14,7 +15,6 @@ mod reap;
 mod removal;
 mod replicas;
 mod rollout;
-mod slot_set;
 mod slots;
 mod strangers;
 mod volumes;
@@ -28,9 +28,8 @@ use super::state::State;
 use super::state::addresses::address_free_at;
 use draft::Draft;
 
-pub use dependencies::{blocking_gates, is_condition_met};
+pub use dependencies::is_condition_met;
 pub use reap::BLOB_KEPT_MS;
-pub use slot_set::{SlotNode, SlotSet, slot_of};
 pub use slots::{SlotProgress, progress};
 pub use worklist::Worklist;
 

@@ -7,13 +7,13 @@ use proto::limits::ESCALATE_AFTER_FAILURES;
 
 use super::dependencies::may_start;
 use super::draft::Draft;
-use super::slot_set::SlotSet;
 use super::slots::{SlotTasks, Slots, serves, slots};
 use super::{duplicates, misplaced, moves};
 use crate::failover;
 use crate::model::{Service, Task};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
+use crate::slot_set::SlotSet;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let state = draft.state;

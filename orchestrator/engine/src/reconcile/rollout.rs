@@ -21,7 +21,6 @@ use std::collections::BTreeSet;
 
 use super::dependencies::may_start;
 use super::draft::Draft;
-use super::slot_set::SlotSet;
 use super::slots::{SlotTasks, Slots, done_at, is_heard, overdue_at, serves, slots};
 use super::worklist::Worklist;
 use crate::failover;
@@ -29,6 +28,7 @@ use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
 use crate::placement;
 use crate::plan::{Change, Requires, Unplaceable};
 use crate::reason::Reason;
+use crate::slot_set::SlotSet;
 use crate::state::State;
 use crate::words::exit_words;
 

@@ -7,9 +7,8 @@ use proto::task_state::Phase;
 use std::collections::BTreeMap;
 
 use crate::model::{Service, StopFirst, Task};
+use crate::slot_set::SlotSet;
 use crate::state::State;
-
-use super::slot_set::SlotSet;
 
 /// The tasks of one slot.
 #[derive(Debug, Default)]

@@ -9,8 +9,7 @@ use proto::limits::ESCALATE_AFTER_FAILURES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::dependencies::blocking_gates;
-use super::reap::BlobReferences;
+use super::blob_references::BlobReferences;
 use crate::model::{Node, Service, Task};
 use crate::state::State;
 
@@ -76,7 +75,7 @@ fn is_settled(state: &State, service: &Service) -> bool {
     service.is_active()
         && !service.is_global()
         && service.rollout.as_ref().is_none_or(|rollout| rollout.is_done())
-        && blocking_gates(service).next().is_none()
+        && service.unmet_dependencies().next().is_none()
         && filled.eq((1..=service.spec.replicas).map(|slot| Some(Slot(slot))))
 }
 

@@ -9,7 +9,7 @@ use crate::model::Node;
 use crate::model::network::task_hosts;
 
 /// The node's free addresses in round-robin order, starting after the last one allocated.
-pub(super) fn free_addresses<'a>(state: &'a State, node: &Node, now: Time) -> impl Iterator<Item = (IpAddr, u32)> + 'a {
+pub(crate) fn free_addresses<'a>(state: &'a State, node: &Node, now: Time) -> impl Iterator<Item = (IpAddr, u32)> + 'a {
     let hosts = task_hosts(&node.network);
     let start = if hosts.contains(&(node.last_host + 1)) { node.last_host + 1 } else { hosts.start };
     (start..hosts.end).chain(hosts.start..start).filter_map(move |host| {

@@ -58,7 +58,7 @@ impl Audit {
     }
 
     /// Appends a record, which must have the next number.
-    pub(super) fn push(&mut self, record: AuditRecord) {
+    pub(crate) fn push(&mut self, record: AuditRecord) {
         self.made += 1;
         debug_assert_eq!(record.number, self.made, "records are numbered without gaps");
         let (ring, kept) = match record.outcome {
@@ -74,7 +74,7 @@ impl Audit {
     }
 
     /// Describes each violated invariant.
-    pub(super) fn violations(&self) -> Vec<String> {
+    pub(crate) fn violations(&self) -> Vec<String> {
         let rings = [
             (&self.changes, AUDIT_CHANGES_KEPT),
             (&self.reads, AUDIT_READS_KEPT),

@@ -13,7 +13,7 @@ use crate::outcome::{Outcome, Rejection};
 
 /// Recent outcomes per client session, with LRU eviction of sessions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]
-pub(super) struct Clients {
+pub(crate) struct Clients {
     sessions: OrdMap<u64, Arc<Session>>,
     by_use: OrdMap<(u64, u64), ()>,
     uses: u64,
@@ -36,7 +36,7 @@ struct Session {
 
 impl Clients {
     /// The answer to a request that must not be executed; `None` if it is new.
-    pub(super) fn recall(&self, request: Request, by_caller: bool) -> Option<Outcome> {
+    pub(crate) fn recall(&self, request: Request, by_caller: bool) -> Option<Outcome> {
         let RequestId { client, sequence } = request.id;
         let is_forgotten = match self.sessions.get(&client) {
             Some(session) if let Some(outcome) = session.outcomes.get(&sequence) => return Some((**outcome).clone()),
@@ -46,7 +46,7 @@ impl Clients {
         if is_forgotten { Some(Outcome::Rejected(Rejection::Forgotten)) } else { self.requests.recall(request) }
     }
 
-    pub(super) fn remember(&mut self, request: Request, outcome: &Outcome, by_caller: bool) {
+    pub(crate) fn remember(&mut self, request: Request, outcome: &Outcome, by_caller: bool) {
         if by_caller {
             return self.requests.remember(request, outcome);
         }

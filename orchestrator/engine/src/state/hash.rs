@@ -59,7 +59,7 @@ impl State {
 }
 
 /// In the encoding of snapshots and the log, which takes all that they can hold. JSON has only strings as keys.
-pub(super) fn hash_encoded(value: &impl Serialize) -> u64 {
+pub(crate) fn hash_encoded(value: &impl Serialize) -> u64 {
     sha256_u64(&rmp_serde::to_vec_named(value).expect("snapshots and the log are encoded the same way"))
 }
 

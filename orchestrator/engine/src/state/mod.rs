@@ -1,15 +1,14 @@
 //! State: the replicated tables of all cluster objects.
 //!
-//! Fields are private to this module; `apply` is its child and the only writer. Cloning is cheap (persistent maps),
-//! so that everyone else reads a snapshot.
+//! The tables are visible in this crate for the sake of `apply`, which is their only writer; no other module takes a
+//! `&mut State`. Cloning is cheap (persistent maps), so everyone else reads a snapshot through the accessors.
 
 pub(crate) mod addresses;
-pub mod apply;
 mod audit;
-mod clients;
-mod hash;
+pub(crate) mod clients;
+pub(crate) mod hash;
 pub mod invariant;
-mod requests;
+pub(crate) mod requests;
 mod sealing;
 mod stored;
 pub(crate) mod versions;
@@ -29,54 +28,53 @@ use super::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
     Token, Usage, Volume, VolumeKey,
 };
-use super::outcome::Outcome;
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
+use versions::FIRST_VERSION;
 pub use versions::{
     FAILOVER, FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL, SLOT_VOLUMES,
     STATE_VERSION, WIREGUARD,
 };
-use versions::{FIRST_VERSION, KILLS, RESERVATIONS, SLOW_STARTS};
 
 /// The whole cluster state at one revision.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(into = "stored::StoredState", from = "stored::StoredState")]
 pub struct State {
-    version: u32,
-    cluster: Option<ClusterId>,
-    ranges: Option<Ranges>,
-    epoch: Epoch,
-    revision: Revision,
-    clock: Time,
-    wall: Wall,
-    projects: OrdMap<ProjectName, Arc<Project>>,
-    services: OrdMap<ServiceKey, Arc<Service>>,
-    tasks: OrdMap<TaskId, Arc<Task>>,
-    nodes: OrdMap<NodeId, Arc<Node>>,
-    volumes: OrdMap<VolumeKey, Arc<Volume>>,
-    blobs: OrdMap<BlobDigest, Arc<Blob>>,
-    resting: OrdMap<IpAddr, Time>,
-    clients: Clients,
-    events: Vector<Arc<Event>>,
+    pub(crate) version: u32,
+    pub(crate) cluster: Option<ClusterId>,
+    pub(crate) ranges: Option<Ranges>,
+    pub(crate) epoch: Epoch,
+    pub(crate) revision: Revision,
+    pub(crate) clock: Time,
+    pub(crate) wall: Wall,
+    pub(crate) projects: OrdMap<ProjectName, Arc<Project>>,
+    pub(crate) services: OrdMap<ServiceKey, Arc<Service>>,
+    pub(crate) tasks: OrdMap<TaskId, Arc<Task>>,
+    pub(crate) nodes: OrdMap<NodeId, Arc<Node>>,
+    pub(crate) volumes: OrdMap<VolumeKey, Arc<Volume>>,
+    pub(crate) blobs: OrdMap<BlobDigest, Arc<Blob>>,
+    pub(crate) resting: OrdMap<IpAddr, Time>,
+    pub(crate) clients: Clients,
+    pub(crate) events: Vector<Arc<Event>>,
     /// The total number of events ever recorded; 0 in a State written before they were counted.
-    events_made: u64,
-    next_task: u64,
-    authority: Option<Arc<Authority>>,
-    tokens: OrdMap<u64, Arc<Token>>,
-    identities: OrdMap<Subject, Arc<Identity>>,
+    pub(crate) events_made: u64,
+    pub(crate) next_task: u64,
+    pub(crate) authority: Option<Arc<Authority>>,
+    pub(crate) tokens: OrdMap<u64, Arc<Token>>,
+    pub(crate) identities: OrdMap<Subject, Arc<Identity>>,
     /// Nodes whose identity was revoked: they may come back with another key.
-    pardoned: OrdSet<NodeId>,
-    audit: Audit,
-    servers: OrdMap<ServerId, Arc<Server>>,
+    pub(crate) pardoned: OrdSet<NodeId>,
+    pub(crate) audit: Audit,
+    pub(crate) servers: OrdMap<ServerId, Arc<Server>>,
     /// The ids of removed servers, oldest first. They can never rejoin.
-    removed_servers: Vector<ServerId>,
+    pub(crate) removed_servers: Vector<ServerId>,
     /// Nodes that were removed and did not join again, oldest first.
-    removed_nodes: Vector<NodeId>,
-    recovery: Option<Arc<Recovery>>,
-    sealing: Arc<Sealing>,
-    gateway: Arc<GatewayState>,
-    settings: ClusterSettings,
-    // Indexes, derived from the tables above.
+    pub(crate) removed_nodes: Vector<NodeId>,
+    pub(crate) recovery: Option<Arc<Recovery>>,
+    pub(crate) sealing: Arc<Sealing>,
+    pub(crate) gateway: Arc<GatewayState>,
+    pub(crate) settings: ClusterSettings,
+    // Indexes, derived from the tables above. `insert_task` and `remove_task` keep them up to date.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
     by_address: OrdMap<IpAddr, TaskId>,
@@ -232,14 +230,6 @@ impl State {
     pub(crate) fn usage(&self) -> &OrdMap<NodeId, Usage> {
         &self.usage
     }
-    /// The task that has an address.
-    pub fn task_at(&self, address: &IpAddr) -> Option<TaskId> {
-        self.by_address.get(address).copied()
-    }
-    /// When a released IP address may be reused.
-    pub fn rests_until(&self, address: &IpAddr) -> Option<Time> {
-        self.resting.get(address).copied()
-    }
     /// All nodes in order of id.
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes.values()
@@ -386,11 +376,11 @@ impl State {
         moved(&before.volumes, &after.volumes)
     }
 
-    fn uid(&self) -> Uid {
+    pub(crate) fn uid(&self) -> Uid {
         Uid { epoch: self.epoch, created: self.revision }
     }
 
-    fn record(&mut self, subject: String, kind: &str, message: String) {
+    pub(crate) fn record(&mut self, subject: String, kind: &str, message: String) {
         self.events_made += 1;
         if self.events.len() >= proto::limits::EVENTS_KEPT {
             self.events.pop_front();
@@ -399,7 +389,7 @@ impl State {
         self.events.push_back(Arc::new(event));
     }
 
-    fn insert_task(&mut self, task: Task) {
+    pub(crate) fn insert_task(&mut self, task: Task) {
         self.by_service.insert((task.service.clone(), task.slot, task.id), ());
         self.by_node.insert((task.node, task.id), ());
         for address in &task.addresses {
@@ -409,7 +399,7 @@ impl State {
         self.tasks.insert(task.id, Arc::new(task));
     }
 
-    fn remove_task(&mut self, id: TaskId) {
+    pub(crate) fn remove_task(&mut self, id: TaskId) {
         let Some(task) = self.tasks.remove(&id) else { return };
         self.by_service.remove(&(task.service.clone(), task.slot, id));
         self.by_node.remove(&(task.node, id));
@@ -445,9 +435,4 @@ fn moved<'a, K: Ord, T: PartialEq>(
 /// The lowest valid service name, for range scans.
 fn lowest_service() -> ServiceName {
     "0".parse().expect("a digit is a valid name, and digits sort before letters")
-}
-
-/// The plain success outcome.
-fn done(state: &State, changed: bool) -> Outcome {
-    Outcome::Done { revision: state.revision, changed }
 }

@@ -11,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use super::hash::hash_encoded;
-use crate::command::{Command, Stamped};
 use crate::outcome::{Outcome, Rejection};
 
 /// Among callers with at most so many sessions, the oldest session is evicted, whoever has it.
@@ -20,7 +18,7 @@ const FAIR_SHARE: usize = 100;
 
 /// A request id, with hashes of who sent it and of what it asks for.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Request {
+pub(crate) struct Request {
     pub(super) id: RequestId,
     caller: u64,
     /// Of caller and client together.
@@ -51,43 +49,11 @@ struct Session {
     outcomes: Vec<(u64, u64, Arc<Outcome>)>,
 }
 
-/// Hashes what the caller asked for. What a server adds, such as a nonce, differs in a retry and must be left out.
-fn content(command: &Command) -> u64 {
-    match command {
-        Command::PutProject { .. }
-        | Command::DeleteProject { .. }
-        | Command::DeleteService { .. }
-        | Command::ScaleService { .. }
-        | Command::ChangeLifecycle { .. }
-        | Command::Run { .. }
-        | Command::SteerRollout { .. }
-        | Command::RevokeToken { .. }
-        | Command::RevokeIdentity { .. }
-        | Command::PromoteServer { .. }
-        | Command::RemoveServer { .. }
-        | Command::LabelNode { .. }
-        | Command::RemoveNode { .. }
-        | Command::DrainNode { .. }
-        | Command::ConfirmLost { .. }
-        | Command::ConfigureCluster { .. }
-        | Command::ChangeGateway { .. }
-        | Command::Recover { .. }
-        | Command::ChangeVolume { .. } => hash_encoded(command),
-        Command::PutBlob { digest, .. } => hash_u64(digest),
-        Command::Rebalance { .. } => hash_u64(&"rebalance"),
-        Command::BeginKeyRotation { .. } => hash_u64(&"rotate"),
-        _ => 0,
-    }
-}
-
 // === impl Request ===
 
 impl Request {
-    pub(super) fn new(id: RequestId, stamped: &Stamped) -> Request {
-        Request::of(stamped.by.as_ref().map_or("", |by| &by.who), id, content(&stamped.command))
-    }
-
-    fn of(who: &str, id: RequestId, content: u64) -> Request {
+    /// `content` is a hash of what the caller asks for.
+    pub(crate) fn of(who: &str, id: RequestId, content: u64) -> Request {
         Request { id, caller: hash_u64(&who), session: hash_u64(&(who, id.client)), content }
     }
 }

@@ -12,7 +12,7 @@ use super::State;
 use crate::model::{Service, StopFirst, Task, Volume, VolumeKey};
 
 impl State {
-    pub(super) fn new_volume(&self, key: VolumeKey, docker_name: String) -> Volume {
+    pub(crate) fn new_volume(&self, key: VolumeKey, docker_name: String) -> Volume {
         Volume {
             key,
             uid: self.uid(),
@@ -39,7 +39,7 @@ impl State {
     }
 
     /// A slot's anonymous volume mounted at `path`.
-    pub(super) fn volume_of_slot<'a>(
+    pub(crate) fn volume_of_slot<'a>(
         &'a self,
         service: &'a ServiceKey,
         slot: Slot,

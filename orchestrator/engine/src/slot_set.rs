@@ -1,6 +1,6 @@
 //! A service's desired slots: 1 to `replicas`, or one per eligible node for a global service.
 //!
-//! Eligibility uses the scheduler's constraints and ignores capacity. Used by `reconcile`, `state/apply` and `explain`.
+//! Eligibility uses the scheduler's constraints and ignores capacity. Used by `reconcile`, `apply` and `explain`.
 
 use proto::id::{NodeId, Slot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,7 @@ impl SlotSet {
     }
 
     /// Treats `nodes` as down, because their status is about to change.
-    pub(super) fn without(mut self, nodes: &BTreeSet<NodeId>) -> SlotSet {
+    pub(crate) fn without(mut self, nodes: &BTreeSet<NodeId>) -> SlotSet {
         if let SlotSet::Nodes(homes) = &mut self {
             for home in homes.values_mut().filter(|h| nodes.contains(&h.node)) {
                 home.is_up = false;
@@ -78,7 +78,7 @@ impl SlotSet {
     }
 
     /// Like `contains`, but includes the slots of nodes that are down.
-    pub(super) fn knows(&self, slot: Slot) -> bool {
+    pub(crate) fn knows(&self, slot: Slot) -> bool {
         self.contains(slot) || self.home(slot).is_some()
     }
 

@@ -6,22 +6,23 @@ use proto::spec::{ContainerSpec, EndpointMode, HealthSpec, Hooks, RestartPolicy,
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::lifecycle::refused;
-use super::{State, done, project};
+use super::refusal::{self, refused};
+use super::{done, release};
 use crate::model::service::whole_hash;
 use crate::model::{Lifecycle, RunOptions, Service, Volume};
 use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
 
 /// In one project. Each holds an address of its node until it is removed.
 const ONE_OFFS_MAX: usize = 100;
 
 pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, options: &RunOptions) -> Outcome {
-    let Some((_, original)) = project::present(state, of).filter(|(_, service)| !service.removing) else {
+    let Some((_, original)) = release::present(state, of).filter(|(_, service)| !service.removing) else {
         return Outcome::Rejected(Rejection::NoService(of.clone()));
     };
     let key = ServiceKey { project: of.project.clone(), service: name.clone() };
     if original.is_one_off() {
-        return refuse(of);
+        return refusal::one_off(of);
     }
     // A rollback may bring back a service of an earlier release.
     let mut releases = state.project(&of.project).into_iter().flat_map(|project| &project.releases);
@@ -92,10 +93,6 @@ fn container(mut original: ContainerSpec, options: RunOptions) -> ContainerSpec 
         hooks: Hooks::default(),
         ..original
     }
-}
-
-pub(super) fn refuse(key: &ServiceKey) -> Outcome {
-    refused(key, "it is a one-off container of `ctl run`", format!("`ctl delete service {key}` ends and removes it"))
 }
 
 pub(super) fn mark_placed(state: &mut State, service: &Service) {

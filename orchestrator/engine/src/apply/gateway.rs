@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{State, done};
+use super::done;
 use crate::model::gateway::{GatewayChange, GatewayState, ManagedCertificate};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
+use crate::state::State;
 use crate::words::span;
 
 pub(super) fn change(state: &mut State, change: &GatewayChange) -> Outcome {

@@ -22,6 +22,9 @@ mod one_off;
 mod plan;
 mod project;
 mod recovery;
+mod refusal;
+mod release;
+mod request;
 mod rollout;
 mod rollout_start;
 mod sealing;
@@ -33,19 +36,21 @@ mod volume;
 #[cfg(test)]
 mod world;
 
-use super::requests::Request;
-use super::versions::REQUESTS_BY_CALLER;
-use super::{PRESENT_WALL, STATE_VERSION, State, done};
 use crate::command::{Command, Stamped};
 use crate::model::{Blob, Content};
 use crate::outcome::{Outcome, Rejection};
+use crate::state::versions::REQUESTS_BY_CALLER;
+use crate::state::{PRESENT_WALL, STATE_VERSION, State};
 use std::sync::Arc;
+
+/// Why a change of a plan was not made.
+type Refused = &'static str;
 
 /// Applies one command. The same State and command give the same State and outcome on every server.
 pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     // Older State versions used the highest wall time seen so far instead of the leader's current one.
     let now = (state.version >= PRESENT_WALL).then_some(stamped.wall);
-    let request = stamped.request.map(|id| Request::new(id, stamped));
+    let request = request::of(stamped);
     let by_caller = state.version >= REQUESTS_BY_CALLER;
     if let Some(outcome) = request.and_then(|request| state.clients.recall(request, by_caller)) {
         return outcome;
@@ -62,7 +67,7 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     }
     #[cfg(debug_assertions)]
     {
-        let broken = super::invariant::violations(state);
+        let broken = crate::state::invariant::violations(state);
         assert!(broken.is_empty(), "after {:?}: {broken:#?}", stamped.command);
     }
     outcome
@@ -155,4 +160,9 @@ fn raise_version(state: &mut State, to: u32) -> Outcome {
     let changed = to > state.version;
     state.version = state.version.max(to);
     done(state, changed)
+}
+
+/// The plain success outcome.
+fn done(state: &State, changed: bool) -> Outcome {
+    Outcome::Done { revision: state.revision, changed }
 }

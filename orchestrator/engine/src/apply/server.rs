@@ -7,9 +7,10 @@ use proto::identity::Subject;
 use proto::limits::REMOVED_SERVERS_KEPT;
 use std::sync::Arc;
 
-use super::{State, done, sealing};
+use super::{done, sealing};
 use crate::model::{Server, ServerInfo};
 use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
 
 /// Stores a server's announcement. Rejects servers that never enrolled or were removed.
 pub(super) fn put(state: &mut State, info: &ServerInfo) -> Outcome {

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use super::{State, done};
+use super::done;
 use crate::model::sealing::RETIRED_KEPT;
 use crate::model::{Authority, Blob, Content, KeyRotation, RotationPhase, SealedPart, Sealing};
 use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
 
 /// The subject of key rotation events.
 const SUBJECT: &str = "sealing-key";

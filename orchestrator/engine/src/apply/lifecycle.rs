@@ -4,10 +4,11 @@ use proto::id::{ProjectName, ServiceKey, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::project::{Made, put_whole};
-use super::{State, one_off};
-use crate::model::{Lifecycle, LifecycleAction, Origin, Service};
-use crate::outcome::{FieldProblem, Outcome, Rejection, ServiceChange};
+use super::refusal;
+use super::release::{Made, put_whole};
+use crate::model::{Lifecycle, LifecycleAction, Origin};
+use crate::outcome::{Outcome, Rejection, ServiceChange};
+use crate::state::State;
 
 type Names = BTreeSet<ServiceName>;
 
@@ -21,7 +22,7 @@ pub(super) fn change(state: &mut State, name: &ProjectName, services: &Names, ac
     if let Some(unknown) = services.iter().find(|service| !known.contains_key(*service)) {
         let key = key(name, unknown);
         let is_one_off = state.service(&key).is_some_and(|service| service.is_one_off());
-        return if is_one_off { one_off::refuse(&key) } else { Outcome::Rejected(Rejection::NoService(key)) };
+        return if is_one_off { refusal::one_off(&key) } else { Outcome::Rejected(Rejection::NoService(key)) };
     }
     let named: Names = if services.is_empty() { known.keys().cloned().collect() } else { services.clone() };
     let (revision, release) = (state.revision, project.release);
@@ -69,22 +70,6 @@ fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle
         }
     }
     outcome
-}
-
-/// The refusal of scaling or undoing a service on which that would have no effect.
-pub(super) fn refuse_change(service: &Service) -> Option<Outcome> {
-    match service.lifecycle {
-        Lifecycle::Started => None,
-        Lifecycle::Stopped => {
-            Some(refused(&service.key, "it is stopped", format!("run `ctl start {}` first", service.key)))
-        }
-        Lifecycle::OneOff { .. } => Some(one_off::refuse(&service.key)),
-    }
-}
-
-pub(super) fn refused(key: &ServiceKey, message: &str, hint: String) -> Outcome {
-    let problem = FieldProblem { field: format!("services.{}", key.service), message: message.to_owned(), hint };
-    Outcome::Rejected(Rejection::Inadmissible(vec![problem]))
 }
 
 fn key(project: &ProjectName, service: &ServiceName) -> ServiceKey {

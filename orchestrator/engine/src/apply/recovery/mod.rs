@@ -16,14 +16,15 @@ use proto::id::{NodeId, ServerId, TaskId};
 use proto::identity::Subject;
 use proto::revision::{Epoch, Revision};
 
+use super::done;
+use super::{node, server, status};
 use crate::command::Command;
 use crate::model::gateway::GatewayState;
 use crate::model::network::task_hosts;
 use crate::model::{Brake, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep, ServerInfo};
 use crate::outcome::{Outcome, Rejection};
-use crate::state::apply::{node, server, status};
+use crate::state::State;
 use crate::state::versions::RECOVERY;
-use crate::state::{State, done};
 
 /// Revisions that a restore skips: clients and nodes have seen some that the backup has not.
 const REVISION_GAP: u64 = 1_000_000_000;

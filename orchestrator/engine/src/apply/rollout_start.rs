@@ -4,8 +4,8 @@ use proto::id::ServiceKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::State;
 use crate::model::{Earlier, Rollout, RolloutState, Service};
+use crate::state::State;
 
 /// The service's rollout after an apply; `None` if a service being removed returns and has no outdated tasks.
 /// `replaces`: containers are replaced.

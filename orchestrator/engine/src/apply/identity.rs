@@ -6,11 +6,12 @@ use proto::revision::Wall;
 use proto::states::TokenState;
 use std::sync::Arc;
 
-use super::{State, done};
+use super::done;
 use crate::command::Enrolling;
 use crate::model::{Authority, Grant, Identity, Token};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::PRESENT_WALL;
+use crate::state::State;
 
 /// How long an expired token stays listed.
 const OVER_KEPT_MS: u64 = 24 * 3_600_000;

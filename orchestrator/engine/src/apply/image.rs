@@ -4,10 +4,11 @@ use proto::id::TaskId;
 use proto::spec::{ContainerSpec, ProjectSpec};
 use std::sync::Arc;
 
-use super::{State, done};
+use super::done;
 use crate::model::Project;
 use crate::outcome::Outcome;
 use crate::state::IMAGES;
+use crate::state::State;
 
 /// Copies the current release's pin to each unpinned service whose image name and platform are unchanged.
 pub(super) fn keep(state: &State, present: Option<&Project>, spec: &mut ProjectSpec) {

@@ -4,8 +4,9 @@ use proto::id::NodeId;
 use proto::node::NodeConditions;
 use std::sync::Arc;
 
-use super::{State, done};
+use super::done;
 use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
 
 /// Stores a node's conditions, and records an event when a problem appears or clears.
 pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions) -> Outcome {

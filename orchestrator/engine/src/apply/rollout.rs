@@ -4,17 +4,16 @@ use proto::id::{ServiceKey, ServiceName, Slot, TaskId};
 use proto::task_state::TaskStatus;
 use std::sync::Arc;
 
-use super::project::{self, Made};
+use super::release::{self, Made};
 use super::rollout_start::{fresh, note_outcome};
-use super::{State, done};
+use super::{Refused, done, refusal};
 use crate::command::Steer;
 use crate::model::service::volumes_used;
 use crate::model::{Back, Origin, Project, Rollout, RolloutState, Service, SlotFailure, Task};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
-use crate::reconcile::SlotSet;
-
-type Refused = &'static str;
+use crate::slot_set::SlotSet;
+use crate::state::State;
 
 /// Changes a service's rollout.
 fn edit(state: &mut State, key: &ServiceKey, change: impl FnOnce(&mut Rollout)) -> Result<Arc<Service>, Refused> {
@@ -181,8 +180,8 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
         restore(state, &service, &back, release);
     }
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
-    project::give_addresses(state, &spec);
-    project::put_release(state, Some(&project), spec, Origin::RolledBack { of: back.of, to, cause });
+    release::give_addresses(state, &spec);
+    release::put_release(state, Some(&project), spec, Origin::RolledBack { of: back.of, to, cause });
     Ok(())
 }
 
@@ -232,10 +231,10 @@ fn restore(state: &mut State, service: &Service, back: &Arc<Back>, release: u64)
 
 /// Pauses, resumes or undoes a rollout.
 pub(super) fn steer(state: &mut State, key: &ServiceKey, how: Steer) -> Outcome {
-    let Some((project, service)) = project::present(state, key).filter(|(_, s)| !s.removing) else {
+    let Some((project, service)) = release::present(state, key).filter(|(_, s)| !s.removing) else {
         return Outcome::Rejected(Rejection::NoService(key.clone()));
     };
-    if let Some(refusal) = super::lifecycle::refuse_change(&service) {
+    if let Some(refusal) = refusal::unless_started(&service) {
         return refusal;
     }
     match how {
@@ -303,7 +302,7 @@ fn undo(state: &mut State, project: &Project, service: &Service, to: Option<u64>
     spec.networks.extend(before.networks.iter().cloned());
     spec.services.insert(name.clone(), before.clone());
     let origin = Origin::Undone { service: name.clone(), to: number };
-    project::put_whole(state, Some(project), Made { spec, origin, notices: Vec::new() })
+    release::put_whole(state, Some(project), Made { spec, origin, notices: Vec::new() })
 }
 
 /// The release to go back to, with its spec.

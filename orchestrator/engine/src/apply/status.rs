@@ -6,10 +6,11 @@ use proto::id::{NodeId, TaskId};
 use proto::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
-use super::{State, done, rollout};
+use super::{done, rollout};
 use crate::model::{Setback, Task, VolumeKey};
 use crate::outcome::Outcome;
-use crate::state::{KILLS, SLOW_STARTS};
+use crate::state::State;
+use crate::state::versions::{KILLS, SLOW_STARTS};
 use crate::words::{exit_words, span};
 
 /// Consecutive failures to prepare or start before a task counts as failed; a single one may be a registry glitch.

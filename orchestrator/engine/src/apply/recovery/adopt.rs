@@ -9,7 +9,7 @@ use proto::id::{NodeId, ProjectName, ServiceKey, TaskId};
 use proto::limits::FENCE_LEASE_DEFAULT_MS;
 use proto::spec::ProjectSpec;
 
-use super::super::{plan, project};
+use super::super::{plan, release};
 use super::{service, take_statuses};
 use crate::adoption;
 use crate::model::{FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
@@ -47,7 +47,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     adopt_idle_volumes(state, &std::mem::take(&mut recovery.volumes), &listed);
     let changed = State::services_moved(&before, state).flatten().flatten().map(|s| s.key.project.clone());
     for name in changed.collect::<BTreeSet<_>>() {
-        release(state, name);
+        record_release(state, name);
     }
     adoption::waiting(&before).for_each(|node| mark_up(state, node));
     if recovery.is_paused() {
@@ -140,7 +140,7 @@ fn follow_volumes(state: &mut State, key: &ServiceKey) {
 }
 
 /// Records the project's services as a release, unless the present one says the same.
-fn release(state: &mut State, name: ProjectName) {
+fn record_release(state: &mut State, name: ProjectName) {
     let present = state.project(&name).cloned();
     let empty = ProjectSpec { name, services: BTreeMap::new(), volumes: BTreeMap::new(), networks: BTreeSet::new() };
     let mut spec = present.as_ref().map_or(empty, |project| (**project.spec()).clone());
@@ -149,9 +149,9 @@ fn release(state: &mut State, name: ProjectName) {
         spec.volumes.extend(service.volumes.clone());
         spec.networks.extend(service.spec.networks.iter().cloned());
     }
-    project::give_addresses(state, &spec);
+    release::give_addresses(state, &spec);
     let is_alive = state.services_of(&spec.name).any(|service| !service.removing);
     if is_alive && present.as_ref().is_none_or(|project| **project.spec() != spec || project.deletion.is_some()) {
-        project::put_release(state, present.as_deref(), spec, Origin::Adopted);
+        release::put_release(state, present.as_deref(), spec, Origin::Adopted);
     }
 }

@@ -3,12 +3,12 @@
 use proto::id::{NodeId, Slot};
 use std::sync::Arc;
 
-use super::plan::Refused;
-use super::{State, done};
+use super::{Refused, done};
 use crate::command::VolumeAction;
 use crate::model::{Service, Volume, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
+use crate::state::State;
 
 /// How long a lock lasts unless it is prolonged.
 const LOCK_MS: u64 = 30_000;

@@ -7,11 +7,11 @@ use proto::limits::AUDIT_TEXT_MAX;
 use proto::spec::BlobKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::State;
 use crate::command::{Command, Enrolling, Steer, VolumeAction};
 use crate::model::gateway::GatewayChange;
 use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant, RecoveryStep};
 use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
 
 /// The fields of an audit record that come from the command.
 struct What {

@@ -6,13 +6,13 @@ use proto::limits::LEASE_MS;
 use proto::revision::Time;
 use std::sync::Arc;
 
-use super::plan::Refused;
-use super::{State, done};
+use super::{Refused, done};
 use crate::admission;
 use crate::failover::lease_end;
 use crate::model::{Brake, ClusterSettings};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
+use crate::state::State;
 
 /// How long a node must have been there before tasks move to it by themselves.
 pub(super) const REFILL_AFTER_MS: u64 = 15_000;

@@ -14,10 +14,10 @@ use proto::spec::{
     Connectivity, Constraint, Failover, NetworkAttachment, OnLost, PortMode, PortSpec, ServiceMode, ServiceSpec,
 };
 
-use crate::gateway::Obstacles;
 use crate::model::{FoundTask, Lifecycle, Rollout, RolloutState, Service, Task};
 use crate::networks;
-use crate::reconcile::slot_of;
+use crate::routes::Obstacles;
+use crate::slot_set::slot_of;
 use crate::state::State;
 
 pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {

@@ -6,18 +6,16 @@ use proto::task_state::TaskStatus;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::{State, failover, rollout, volume};
+use super::{Refused, failover, rollout, volume};
 use crate::model::{Brake, Node, Reachability, Service, Task, Volume, VolumeKey};
 use crate::outcome::Outcome;
 use crate::placement;
 use crate::plan::{Change, Plan, Planned, Requires};
 use crate::reason::Reason;
-use crate::reconcile::slot_of;
+use crate::slot_set::slot_of;
 use crate::state::FAILOVER;
+use crate::state::State;
 use crate::state::addresses::free_addresses;
-
-/// Why a change was not made.
-pub(super) type Refused = &'static str;
 
 pub(super) fn apply_plan(state: &mut State, plan: &Plan) -> Outcome {
     let mut accepted = 0;

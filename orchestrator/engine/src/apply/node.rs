@@ -8,9 +8,10 @@ use proto::revision::{Revision, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{State, done};
+use super::done;
 use crate::model::{Brake, Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
 use crate::state::versions::UNIQUE_NODE_NAMES;
 use crate::words::span;
 use crate::{admission, failover, moves};

@@ -1,0 +1,187 @@
+//! Operator commands that apply, scale and delete projects and services.
+
+use proto::id::{ProjectName, ServiceKey};
+use proto::limits::REPLICAS_MAX;
+use proto::spec::ProjectSpec;
+use std::sync::Arc;
+
+use super::release::{Made, mark_removing, next_release, present, put_release, put_services, put_whole};
+use super::{done, image, lifecycle, refusal};
+use crate::admission;
+use crate::model::service::volumes_used;
+use crate::model::{Deletion, Origin, Project, Service, Volume};
+use crate::outcome::{FieldProblem, Outcome, Rejection};
+use crate::state::State;
+
+/// Creates a project or changes it.
+pub(super) fn put(state: &mut State, spec: &ProjectSpec, expected: Option<u64>, prune: bool) -> Outcome {
+    let present = state.projects.get(&spec.name).cloned();
+    if let Some(refusal) = refuse_put(present.as_deref(), spec, expected) {
+        return Outcome::Rejected(refusal);
+    }
+    if let Some(taken) =
+        state.services_of(&spec.name).find(|s| s.is_one_off() && spec.services.contains_key(&s.key.service))
+    {
+        return refusal::one_off(&taken.key);
+    }
+    let is_named = |service: &&Arc<Service>| service.is_stopped() && spec.services.contains_key(&service.key.service);
+    let stopped = state.services_of(&spec.name).filter(is_named).map(|service| service.key.service.clone()).collect();
+    let (mut spec, notices) = with_kept_services(present.as_deref(), spec, prune);
+    image::keep(state, present.as_deref(), &mut spec);
+    let name = spec.name.clone();
+    let outcome = put_whole(state, present.as_deref(), Made { spec, origin: Origin::Applied, notices });
+    lifecycle::start_too(state, &name, stopped, outcome)
+}
+
+fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u64>) -> Option<Rejection> {
+    if present.is_some_and(|p| p.deletion.is_some()) {
+        return Some(Rejection::Deleting(spec.name.clone()));
+    }
+    let release = present.map_or(0, |p| p.release);
+    match expected {
+        Some(expected) if expected != release => {
+            Some(Rejection::ReleaseMoved { project: spec.name.clone(), present: release, expected })
+        }
+        _ => None,
+    }
+}
+
+/// Adds existing services that the spec omits, unless `prune` is set.
+fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool) -> (ProjectSpec, Vec<String>) {
+    let mut whole = spec.clone();
+    let mut notices = Vec::new();
+    let Some(present) = present.filter(|_| !prune) else { return (whole, notices) };
+    let before = present.spec();
+    for (name, service) in &before.services {
+        if !whole.services.contains_key(name) {
+            notices.push(format!(
+                "service `{name}` is not in the file any more and stays; `ctl apply --prune` removes it"
+            ));
+            for (key, volume) in volumes_used(service, &before.volumes) {
+                whole.volumes.entry(key).or_insert(volume);
+            }
+            whole.networks.extend(service.networks.iter().cloned());
+            whole.services.insert(name.clone(), service.clone());
+        }
+    }
+    (whole, notices)
+}
+
+/// Removes a project: its tasks stop, dependants first, then it is forgotten.
+pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool) -> Outcome {
+    let Some(present) = state.projects.get(name).cloned() else {
+        return if volumes { delete_kept(state, name) } else { Outcome::Rejected(Rejection::NoProject(name.clone())) };
+    };
+    let deletion = Deletion { volumes: volumes || present.deletion.is_some_and(|d| d.volumes) };
+    if present.deletion == Some(deletion) {
+        return done(state, false);
+    }
+    let project = Project { deletion: Some(deletion), modified: state.revision, ..(*present).clone() };
+    state.record(name.to_string(), "project-deleting", String::new());
+    state.projects.insert(name.clone(), Arc::new(project));
+    let services: Vec<Arc<Service>> = state.services_of(name).filter(|s| !s.removing).cloned().collect();
+    for service in services {
+        mark_removing(state, &service);
+    }
+    done(state, true)
+}
+
+/// Removes the volumes left behind by a project that was deleted without them.
+fn delete_kept(state: &mut State, name: &ProjectName) -> Outcome {
+    let kept: Vec<Arc<Volume>> =
+        state.volumes.values().filter(|v| v.key.project == *name && !v.external).cloned().collect();
+    if kept.is_empty() {
+        return Outcome::Rejected(Rejection::NoProject(name.clone()));
+    }
+    let going: Vec<&Arc<Volume>> = kept.iter().filter(|v| !v.removing).collect();
+    for volume in &going {
+        let volume = Volume { removing: true, modified: state.revision, ..(***volume).clone() };
+        state.volumes.insert(volume.key.clone(), Arc::new(volume));
+    }
+    done(state, !going.is_empty())
+}
+
+/// Removes one service, as if the manifest no longer named it and pruning were asked for.
+pub(super) fn delete_service(state: &mut State, key: &ServiceKey) -> Outcome {
+    let Some((project, service)) = present(state, key) else {
+        return Outcome::Rejected(Rejection::NoService(key.clone()));
+    };
+    if service.removing {
+        return done(state, false);
+    }
+    let dependant = state
+        .services_of(&key.project)
+        .find(|s| !s.removing && s.spec.depends_on.get(&key.service).is_some_and(|d| d.required));
+    if let Some(dependant) = dependant {
+        return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
+            field: format!("services.{}", key.service),
+            message: format!("`{}` depends on it", dependant.key.service),
+            hint: format!("delete {} first, or apply a file without both", dependant.key),
+        }]));
+    }
+    mark_removing(state, &service);
+    if service.is_one_off() {
+        return done(state, true);
+    }
+    let mut spec = (**project.spec()).clone();
+    spec.services.remove(&key.service);
+    put_release(state, Some(&project), spec, Origin::ServiceDeleted { service: key.service.clone() });
+    done(state, true)
+}
+
+/// Sets the number of replicas, as a new release.
+pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outcome {
+    let Some((project, service)) = present(state, key).filter(|(_, s)| !s.removing) else {
+        return Outcome::Rejected(Rejection::NoService(key.clone()));
+    };
+    if let Some(refusal) = refusal::unless_started(&service) {
+        return refusal;
+    }
+    if replicas > REPLICAS_MAX {
+        return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
+            field: format!("services.{}.deploy.replicas", key.service),
+            message: format!("{replicas} replicas are asked for, at most {REPLICAS_MAX} are allowed"),
+            hint: "ask for fewer".to_owned(),
+        }]));
+    }
+    if service.is_global() {
+        return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
+            field: format!("services.{}.deploy.mode", key.service),
+            message: format!("`{}` is global: it has one task on each eligible node", key.service),
+            hint: "narrow `deploy.placement.constraints`, or write `mode: replicated`, and apply".to_owned(),
+        }]));
+    }
+    if service.spec.replicas == replicas {
+        return done(state, false);
+    }
+    let mut spec = (**project.spec()).clone();
+    let Some(wanted) = spec.services.get_mut(&key.service) else {
+        return Outcome::Rejected(Rejection::NoService(key.clone()));
+    };
+    wanted.replicas = replicas;
+    let problems = admission::admit(state, &spec);
+    if !problems.is_empty() {
+        return Outcome::Rejected(Rejection::Inadmissible(problems));
+    }
+    put_services(state, &spec, next_release(Some(&project)), &[]);
+    rescale(state, key, &service, replicas);
+    let origin = Origin::Scaled { service: key.service.clone(), replicas };
+    put_release(state, Some(&project), spec, origin);
+    done(state, true)
+}
+
+/// Applies the new replica count to the rollback target too, so that a rollback does not undo manual scaling.
+fn rescale(state: &mut State, key: &ServiceKey, before: &Service, replicas: u32) {
+    let Some(mut service) = state.services.get(key).map(|s| (**s).clone()) else { return };
+    service.rollout = before.rollout.clone();
+    if let Some(rollout) = &mut service.rollout {
+        rollout.failed.retain(|slot, _| slot.0 <= replicas);
+        rollout.unplaced.retain(|slot, _| slot.0 <= replicas);
+    }
+    if let Some(from) = service.rollout.as_mut().and_then(|r| r.from.as_mut()) {
+        let mut earlier = (**from).clone();
+        Arc::make_mut(&mut earlier.spec).replicas = replicas;
+        *from = Arc::new(earlier);
+    }
+    state.services.insert(key.clone(), Arc::new(service));
+}

@@ -1,0 +1,26 @@
+//! Rejects commands that make no sense for a stopped or one-off service.
+
+use proto::id::ServiceKey;
+
+use crate::model::{Lifecycle, Service};
+use crate::outcome::{FieldProblem, Outcome, Rejection};
+
+/// Rejects scaling or undoing a service that is not started, because that would have no effect.
+pub(super) fn unless_started(service: &Service) -> Option<Outcome> {
+    match service.lifecycle {
+        Lifecycle::Started => None,
+        Lifecycle::Stopped => {
+            Some(refused(&service.key, "it is stopped", format!("run `ctl start {}` first", service.key)))
+        }
+        Lifecycle::OneOff { .. } => Some(one_off(&service.key)),
+    }
+}
+
+pub(super) fn refused(key: &ServiceKey, message: &str, hint: String) -> Outcome {
+    let problem = FieldProblem { field: format!("services.{}", key.service), message: message.to_owned(), hint };
+    Outcome::Rejected(Rejection::Inadmissible(vec![problem]))
+}
+
+pub(super) fn one_off(key: &ServiceKey) -> Outcome {
+    refused(key, "it is a one-off container of `ctl run`", format!("`ctl delete service {key}` ends and removes it"))
+}

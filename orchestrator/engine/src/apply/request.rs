@@ -1,0 +1,42 @@
+//! Identifies a client's request, so that a retry gets the outcome of the first attempt.
+
+use proto::digest::hash_u64;
+
+use crate::command::{Command, Stamped};
+use crate::state::hash::hash_encoded;
+use crate::state::requests::Request;
+
+/// Returns `None` if the command has no request id.
+pub(super) fn of(stamped: &Stamped) -> Option<Request> {
+    let caller = stamped.by.as_ref().map_or("", |by| &by.who);
+    stamped.request.map(|id| Request::of(caller, id, content(&stamped.command)))
+}
+
+/// Hashes what the caller asked for. What a server adds, such as a nonce, differs in a retry and must be left out.
+fn content(command: &Command) -> u64 {
+    match command {
+        Command::PutProject { .. }
+        | Command::DeleteProject { .. }
+        | Command::DeleteService { .. }
+        | Command::ScaleService { .. }
+        | Command::ChangeLifecycle { .. }
+        | Command::Run { .. }
+        | Command::SteerRollout { .. }
+        | Command::RevokeToken { .. }
+        | Command::RevokeIdentity { .. }
+        | Command::PromoteServer { .. }
+        | Command::RemoveServer { .. }
+        | Command::LabelNode { .. }
+        | Command::RemoveNode { .. }
+        | Command::DrainNode { .. }
+        | Command::ConfirmLost { .. }
+        | Command::ConfigureCluster { .. }
+        | Command::ChangeGateway { .. }
+        | Command::Recover { .. }
+        | Command::ChangeVolume { .. } => hash_encoded(command),
+        Command::PutBlob { digest, .. } => hash_u64(digest),
+        Command::Rebalance { .. } => hash_u64(&"rebalance"),
+        Command::BeginKeyRotation { .. } => hash_u64(&"rotate"),
+        _ => 0,
+    }
+}
