@@ -20,7 +20,7 @@ pub enum Action {
         task: TaskId,
     },
     /// Stop or remove an unassigned container, as the server has ordered.
-    Dismiss {
+    CleanUpOrphan {
         container: String,
         step: Step,
     },
@@ -41,8 +41,8 @@ impl Action {
         match self {
             Action::Report { .. } => 0,
             Action::Cancel { .. } => 1,
-            Action::Task { step: Step::Stop { .. }, .. } | Action::Dismiss { step: Step::Stop { .. }, .. } => 2,
-            Action::Dismiss { .. } | Action::Task { step: Step::Remove { .. }, .. } => 3,
+            Action::Task { step: Step::Stop { .. }, .. } | Action::CleanUpOrphan { step: Step::Stop { .. }, .. } => 2,
+            Action::CleanUpOrphan { .. } | Action::Task { step: Step::Remove { .. }, .. } => 3,
             Action::RemoveVolume { .. } => 4,
             Action::Task { .. } => 5,
         }

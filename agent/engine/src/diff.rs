@@ -31,7 +31,7 @@ pub fn diff(set: &AssignmentSet, observed: &Observed, memory: &Memory, now: Time
             actions.push(Action::Task { task: *id, step });
         }
     }
-    actions.extend(dismissals(set, observed, memory, now));
+    actions.extend(orphan_cleanups(set, observed, memory, now));
     actions.extend(volume_removals(set, memory, now));
     actions.sort_by_key(Action::rank);
     actions
@@ -46,18 +46,19 @@ pub fn next_deadline(set: &AssignmentSet, observed: &Observed, memory: &Memory, 
         let task = memory.tasks.get(id)?;
         let wait = match next(set, assignment, observed, task, now) {
             NextStep::Wait(at) => Some(at),
-            NextStep::Do(_) | NextStep::Rest => None,
+            NextStep::Do(_) | NextStep::Idle => None,
         };
         let rename = task.renaming.not_before.filter(|at| *at > now);
-        wait.into_iter().chain(task.lasts_at()).chain(rename).min()
+        wait.into_iter().chain(task.failures_reset_at()).chain(rename).min()
     });
     let volumes = memory.volumes.values().filter(|v| !v.removed).map(|v| &v.attempts);
-    let others = memory.strangers.values().chain(volumes).filter(|a| !a.busy).filter_map(|a| a.not_before);
+    let others = memory.orphans.values().chain(volumes).filter(|a| !a.busy).filter_map(|a| a.not_before);
     tasks.chain(others.filter(|at| *at > now)).min()
 }
 
-/// Containers with our labels whose task is not assigned here. The server decides whether to stop them.
-pub fn strangers(set: &AssignmentSet, observed: &Observed) -> Vec<Stranger> {
+/// Lists orphaned containers: they have our labels, but their task is not assigned to this node. The server decides
+/// whether to stop them.
+pub fn orphans(set: &AssignmentSet, observed: &Observed) -> Vec<Stranger> {
     observed
         .containers()
         .filter(|c| !set.tasks.contains_key(&c.task))
@@ -73,18 +74,18 @@ pub fn strangers(set: &AssignmentSet, observed: &Observed) -> Vec<Stranger> {
 
 fn next(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, task: &TaskMemory, now: Time) -> NextStep {
     let blocked = is_blocked(set, assignment, observed);
-    let making = || CreateOptions {
+    let create_options = || CreateOptions {
         names: names(set, assignment).to_vec(),
-        volumes: volumes::handed_over(set, assignment, observed, &task.status),
+        volumes: volumes::inherited(set, assignment, observed, &task.status),
     };
-    match task_state::next(assignment, observed, task, blocked, making, now) {
-        NextStep::Do(Step::Start { container }) if volumes::are_taken(set, assignment, observed, &container) => {
-            NextStep::Rest
+    match task_state::next(assignment, observed, task, blocked, create_options, now) {
+        NextStep::Do(Step::Start { container }) if volumes::are_in_use(set, assignment, observed, &container) => {
+            NextStep::Idle
         }
-        NextStep::Rest if let Some(container) = without_network(assignment, observed, task) => {
-            NextStep::Do(task_state::dismiss(container, assignment.container.stop_grace_ms))
+        NextStep::Idle if let Some(container) = without_network(assignment, observed, task) => {
+            NextStep::Do(task_state::stop_or_remove(container, assignment.container.stop_grace_ms))
         }
-        next @ (NextStep::Rest | NextStep::Wait(_)) => {
+        next @ (NextStep::Idle | NextStep::Wait(_)) => {
             rename(set, assignment, observed, task, now).map_or(next, NextStep::Do)
         }
         next => next,
@@ -96,7 +97,7 @@ fn next(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, task:
 fn without_network<'a>(assignment: &Assignment, observed: &'a Observed, task: &TaskMemory) -> Option<&'a Container> {
     let since =
         |c: &Container| if let ContainerState::Running { started_at, .. } = c.state { Some(started_at) } else { None };
-    let owner = assignment.network_service().filter(|_| task.busy.is_none() && !task.unsure)?;
+    let owner = assignment.network_service().filter(|_| task.busy.is_none() && !task.outcome_unknown)?;
     let container = current(assignment, observed)?;
     let joined_at = since(container)?;
     let mut owners = observed.containers().filter(|c| c.service == owner && c.state.needs_stop());
@@ -111,7 +112,7 @@ fn rename(
     task: &TaskMemory,
     now: Time,
 ) -> Option<Step> {
-    let is_idle = task.busy.is_none() && !task.unsure && task.renaming.not_before.is_none_or(|at| at <= now);
+    let is_idle = task.busy.is_none() && !task.outcome_unknown && task.renaming.not_before.is_none_or(|at| at <= now);
     let container = current(assignment, observed)
         .filter(|c| is_idle && !matches!(c.state, ContainerState::Transitional(_) | ContainerState::Dead))?;
     let [expected, aside] = names(set, assignment);
@@ -139,10 +140,10 @@ fn report(set: &AssignmentSet, assignment: &Assignment, task: &TaskMemory) -> Op
 }
 
 fn cancel(assignment: &Assignment, task: &TaskMemory) -> Option<Action> {
-    let making =
+    let create_options =
         matches!(task.busy, Some(Step::Fetch | Step::Prepare { .. } | Step::Start { .. } | Step::PostStart { .. }))
             && !task.cancelled;
-    (assignment.desired == Desired::Stop && making).then_some(Action::Cancel { task: assignment.task })
+    (assignment.desired == Desired::Stop && create_options).then_some(Action::Cancel { task: assignment.task })
 }
 
 /// Whether an old container in the same slot must be removed first. A draining one may run alongside its successor.
@@ -155,11 +156,11 @@ fn is_blocked(set: &AssignmentSet, assignment: &Assignment, observed: &Observed)
         c.task != assignment.task
             && c.slot == assignment.slot
             && c.service == assignment.service
-            && (must_go(set, c) || shares_data(c))
+            && (must_be_removed(set, c) || shares_data(c))
     })
 }
 
-fn must_go(set: &AssignmentSet, container: &Container) -> bool {
+fn must_be_removed(set: &AssignmentSet, container: &Container) -> bool {
     match set.tasks.get(&container.task) {
         Some(assignment) => assignment.desired == Desired::Stop && assignment.drain_ms == 0,
         None => set.verdicts.get(&container.id) == Some(&Verdict::Stop),
@@ -174,7 +175,7 @@ fn names(set: &AssignmentSet, assignment: &Assignment) -> [String; 2] {
     [name, unique]
 }
 
-fn dismissals<'a>(
+fn orphan_cleanups<'a>(
     set: &'a AssignmentSet,
     observed: &'a Observed,
     memory: &'a Memory,
@@ -183,9 +184,12 @@ fn dismissals<'a>(
     observed
         .containers()
         .filter(|c| !set.tasks.contains_key(&c.task) && set.verdicts.get(&c.id) == Some(&Verdict::Stop))
-        .filter(move |c| memory.strangers.get(&c.id).is_none_or(|a| !a.busy && a.not_before.is_none_or(|at| at <= now)))
+        .filter(move |c| memory.orphans.get(&c.id).is_none_or(|a| !a.busy && a.not_before.is_none_or(|at| at <= now)))
         .filter(|c| memory.tasks.get(&c.task).is_none_or(|t| t.busy.is_none()))
-        .map(|c| Action::Dismiss { container: c.id.clone(), step: task_state::dismiss(c, STOP_GRACE_DEFAULT_MS) })
+        .map(|c| Action::CleanUpOrphan {
+            container: c.id.clone(),
+            step: task_state::stop_or_remove(c, STOP_GRACE_DEFAULT_MS),
+        })
 }
 
 fn volume_removals<'a>(set: &'a AssignmentSet, memory: &'a Memory, now: Time) -> impl Iterator<Item = Action> + 'a {

@@ -18,7 +18,7 @@ pub fn own_endpoints(memory: &Memory, set: &AssignmentSet) -> BTreeMap<TaskId, (
             let task = memory.tasks.get(id)?;
             // Defer to the server's table: it keeps a stopping task in discovery if no other task takes over.
             let may_go_on = assignment.desired == Desired::Stop && assignment.drain_ms == 0;
-            if may_go_on && task.status.is_ready() && !task.suspect {
+            if may_go_on && task.status.is_ready() && !task.die_event_pending {
                 return None;
             }
             Some((*id, (state(task, assignment.desired), task.status.incarnation, task.status.sequence)))
@@ -29,9 +29,9 @@ pub fn own_endpoints(memory: &Memory, set: &AssignmentSet) -> BTreeMap<TaskId, (
 fn state(task: &TaskMemory, desired: Desired) -> EndpointState {
     if desired == Desired::Stop {
         EndpointState::Draining
-    } else if task.status.is_ready() && !task.suspect {
+    } else if task.status.is_ready() && !task.die_event_pending {
         EndpointState::Ready
-    } else if task.status.phase == Phase::Running && !task.suspect {
+    } else if task.status.phase == Phase::Running && !task.die_event_pending {
         EndpointState::Running
     } else {
         EndpointState::Starting

@@ -24,8 +24,8 @@ mod scripts;
 pub mod world;
 
 pub use action::{Action, Step};
-pub use diff::{diff, next_deadline, strangers};
+pub use diff::{diff, next_deadline, orphans};
 pub use endpoints::own_endpoints;
 pub use memory::{Memory, TaskMemory};
 pub use observed::{Container, ContainerState, Observed};
-pub use settle::{Outcome, Trouble};
+pub use settle::{Outcome, StepFailure};

@@ -129,7 +129,7 @@ impl Observed {
     }
 
     /// Marks the cache as stale when Docker is unreachable. `diff` does nothing until the next full list.
-    pub fn doubt(&mut self) {
+    pub fn mark_stale(&mut self) {
         self.complete = false;
     }
 }

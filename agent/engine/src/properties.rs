@@ -89,8 +89,9 @@ fn happen(world: &mut World, asked: &mut Asked, what: &Happening) {
         Happening::Succeed(task) => world.succeed(TaskId(*task)),
         Happening::Fail(task, how) => {
             let why = "no".to_owned();
-            let trouble = [Trouble::Unknown(why.clone()), Trouble::Fetch(why.clone()), Trouble::Refused(why)];
-            world.fail(TaskId(*task), trouble[usize::from(*how)].clone());
+            let failure =
+                [StepFailure::Unknown(why.clone()), StepFailure::Fetch(why.clone()), StepFailure::Refused(why)];
+            world.fail(TaskId(*task), failure[usize::from(*how)].clone());
         }
         Happening::Exit { container, code, looked } => {
             if let Some(id) = nth(world, *container).filter(|id| id != "stranger") {
@@ -129,7 +130,7 @@ fn wait(world: &mut World, ms: u64) {
 }
 
 fn frees(action: &Action) -> bool {
-    matches!(action, Action::Task { step: Step::Stop { .. } | Step::Remove { .. }, .. } | Action::Dismiss { .. })
+    matches!(action, Action::Task { step: Step::Stop { .. } | Step::Remove { .. }, .. } | Action::CleanUpOrphan { .. })
 }
 
 fn takes(action: &Action) -> bool {
@@ -164,7 +165,7 @@ fn turn(world: &mut World, asked: &Asked, said: &mut BTreeMap<TaskId, TaskStatus
     for action in &actions {
         keeps_time(world, asked, action);
         let touched = match action {
-            Action::Dismiss { container, .. } => Some(container),
+            Action::CleanUpOrphan { container, .. } => Some(container),
             Action::Task { step: Step::Stop { container, .. } | Step::Remove { container }, .. } => Some(container),
             _ => None,
         };

@@ -34,12 +34,12 @@ pub enum Outcome {
     Done,
     /// The step was aborted because the task must stop.
     Cancelled,
-    Failed(Trouble),
+    Failed(StepFailure),
 }
 
 /// Why a step failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Trouble {
+pub enum StepFailure {
     /// Docker gave no usable response, so the outcome is unknown.
     Unknown(String),
     /// An image, config or secret could not be downloaded.
@@ -61,16 +61,16 @@ impl Memory {
                 task.attempts = Default::default();
                 task.renaming = Default::default();
             }
-            Outcome::Cancelled => task.unsure = true,
-            Outcome::Failed(trouble) => task.failed(&step, trouble, now, wall),
+            Outcome::Cancelled => task.outcome_unknown = true,
+            Outcome::Failed(failure) => task.failed(&step, failure, now, wall),
         }
     }
 
     /// Records the outcome of stopping or removing an unassigned container.
-    pub fn settle_stranger(&mut self, container: &str, done: bool, now: Time) {
+    pub fn settle_orphan(&mut self, container: &str, done: bool, now: Time) {
         if done {
-            self.strangers.remove(container);
-        } else if let Some(attempts) = self.strangers.get_mut(container) {
+            self.orphans.remove(container);
+        } else if let Some(attempts) = self.orphans.get_mut(container) {
             attempts.failed(now);
         }
     }
@@ -91,11 +91,11 @@ impl Memory {
         self.volumes.iter().filter(|(_, v)| v.removed).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Clears `unsure` and `suspect` after the task's containers were freshly observed.
-    pub fn looked_at(&mut self, id: TaskId) {
+    /// Clears `outcome_unknown` and `die_event_pending` after the task's containers were freshly observed.
+    pub fn mark_observed(&mut self, id: TaskId) {
         if let Some(task) = self.tasks.get_mut(&id) {
-            task.unsure = false;
-            task.suspect = false;
+            task.outcome_unknown = false;
+            task.die_event_pending = false;
         }
     }
 }
@@ -121,38 +121,38 @@ impl TaskMemory {
         });
     }
 
-    fn failed(&mut self, step: &Step, trouble: Trouble, now: Time, wall: Wall) {
-        match (step, trouble) {
+    fn failed(&mut self, step: &Step, failure: StepFailure, now: Time, wall: Wall) {
+        match (step, failure) {
             // A failed rename is cosmetic and does not fail the task.
-            (Step::Rename { .. }, trouble) => {
-                self.unsure |= matches!(trouble, Trouble::Unknown(_));
+            (Step::Rename { .. }, failure) => {
+                self.outcome_unknown |= matches!(failure, StepFailure::Unknown(_));
                 self.renaming.failed(now);
             }
-            (Step::Fetch | Step::Prepare { .. } | Step::Start { .. }, Trouble::Unknown(message)) => {
-                self.unsure = true;
+            (Step::Fetch | Step::Prepare { .. } | Step::Start { .. }, StepFailure::Unknown(message)) => {
+                self.outcome_unknown = true;
                 self.attempts.failed(now);
                 self.change(|status| status.message = shortened(message));
             }
-            (_, Trouble::Unknown(_)) => {
-                self.unsure = true;
+            (_, StepFailure::Unknown(_)) => {
+                self.outcome_unknown = true;
                 self.attempts.failed(now);
             }
-            (Step::Fetch | Step::Prepare { .. } | Step::Start { .. }, Trouble::Fetch(message)) => {
+            (Step::Fetch | Step::Prepare { .. } | Step::Start { .. }, StepFailure::Fetch(message)) => {
                 let delay = backoff::fetch_ms(self.status.failures_in_a_row.saturating_add(1));
                 self.not_started(message, delay, now, wall);
             }
-            (Step::Fetch | Step::Prepare { .. }, Trouble::Refused(message)) => {
+            (Step::Fetch | Step::Prepare { .. }, StepFailure::Refused(message)) => {
                 let delay = backoff::retry_ms(self.status.failures_in_a_row.saturating_add(1));
                 self.not_started(message, delay, now, wall);
             }
-            (Step::Start { .. }, Trouble::Refused(message)) => {
+            (Step::Start { .. }, StepFailure::Refused(message)) => {
                 let delay = backoff::retry_ms(self.status.failures_in_a_row.saturating_add(1));
                 self.recreate = true;
                 self.not_started(message, delay, now, wall);
             }
             (
                 Step::PostStart { .. } | Step::Stop { .. } | Step::Remove { .. } | Step::ReadImage,
-                Trouble::Fetch(why) | Trouble::Refused(why),
+                StepFailure::Fetch(why) | StepFailure::Refused(why),
             ) => {
                 self.attempts.failed(now);
                 self.change(|status| status.message = shortened(why));

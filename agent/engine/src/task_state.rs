@@ -25,35 +25,36 @@ pub enum NextStep {
     /// Nothing to do until this time.
     Wait(Time),
     /// Nothing to do until the next event.
-    Rest,
+    Idle,
 }
 
-/// The task's next step. `blocked`: an old container in its slot must go first. `making`: called if one is created.
+/// Returns the task's next step. `blocked` means that an old container in its slot must be removed first.
+/// `create_options` is called only if a container is to be created.
 pub fn next(
     assignment: &Assignment,
     observed: &Observed,
     memory: &TaskMemory,
     blocked: bool,
-    making: impl FnOnce() -> CreateOptions,
+    create_options: impl FnOnce() -> CreateOptions,
     now: Time,
 ) -> NextStep {
-    if memory.busy.is_some() || memory.unsure {
-        return NextStep::Rest;
+    if memory.busy.is_some() || memory.outcome_unknown {
+        return NextStep::Idle;
     }
     if let Some(at) = memory.attempts.not_before.filter(|at| now < *at) {
         return NextStep::Wait(at);
     }
     match assignment.desired {
-        Desired::Prepare => next_ahead(memory, now),
-        Desired::Run => next_running(assignment, observed, memory, blocked, making, now),
+        Desired::Prepare => next_prefetching(memory, now),
+        Desired::Run => next_running(assignment, observed, memory, blocked, create_options, now),
         Desired::Stop => next_stopping(assignment, observed, memory, now),
     }
 }
 
 /// The next step of a task that may not start yet: prefetch its image and files. Ignores any container it has.
-fn next_ahead(memory: &TaskMemory, now: Time) -> NextStep {
+fn next_prefetching(memory: &TaskMemory, now: Time) -> NextStep {
     match memory.retry_at.filter(|at| now < *at) {
-        _ if memory.status.phase == Phase::Prepared => NextStep::Rest,
+        _ if memory.status.phase == Phase::Prepared => NextStep::Idle,
         Some(at) => NextStep::Wait(at),
         None => NextStep::Do(Step::Fetch),
     }
@@ -64,16 +65,16 @@ fn next_running(
     observed: &Observed,
     memory: &TaskMemory,
     blocked: bool,
-    making: impl FnOnce() -> CreateOptions,
+    create_options: impl FnOnce() -> CreateOptions,
     now: Time,
 ) -> NextStep {
     let current = current(assignment, observed);
     let keep = current.map(|c| c.id.as_str());
     if let Some(other) = observed.of_task(assignment.task).find(|c| Some(c.id.as_str()) != keep) {
-        return NextStep::Do(dismiss(other, assignment.container.stop_grace_ms));
+        return NextStep::Do(stop_or_remove(other, assignment.container.stop_grace_ms));
     }
     match current {
-        None => next_without_container(memory, blocked, making, now),
+        None => next_without_container(memory, blocked, create_options, now),
         Some(container) => next_with_container(assignment, container, memory, blocked, now),
     }
 }
@@ -84,25 +85,25 @@ fn next_stopping(assignment: &Assignment, observed: &Observed, memory: &TaskMemo
     let drains = |c: &Container| drained_at.is_some() && c.state.needs_stop();
     let next = observed.of_task(assignment.task).find(|c| !drains(c));
     match (next, drained_at) {
-        (Some(container), _) => NextStep::Do(dismiss(container, assignment.container.stop_grace_ms)),
+        (Some(container), _) => NextStep::Do(stop_or_remove(container, assignment.container.stop_grace_ms)),
         (None, Some(at)) if observed.of_task(assignment.task).next().is_some() => NextStep::Wait(at),
-        (None, _) => NextStep::Rest,
+        (None, _) => NextStep::Idle,
     }
 }
 
 fn next_without_container(
     memory: &TaskMemory,
     blocked: bool,
-    making: impl FnOnce() -> CreateOptions,
+    create_options: impl FnOnce() -> CreateOptions,
     now: Time,
 ) -> NextStep {
     if memory.finished || blocked {
-        return NextStep::Rest;
+        return NextStep::Idle;
     }
     match memory.retry_at.filter(|at| now < *at) {
         Some(at) => NextStep::Wait(at),
         None => {
-            let CreateOptions { names, volumes } = making();
+            let CreateOptions { names, volumes } = create_options();
             NextStep::Do(Step::Prepare { names, fetched: memory.status.phase == Phase::Prepared, volumes })
         }
     }
@@ -117,30 +118,32 @@ fn next_with_container(
 ) -> NextStep {
     let grace_ms = assignment.container.stop_grace_ms;
     if memory.recreate && !matches!(container.state, ContainerState::Running { .. }) {
-        return NextStep::Do(dismiss(container, grace_ms));
+        return NextStep::Do(stop_or_remove(container, grace_ms));
     }
     match &container.state {
-        ContainerState::Running { .. } if memory.condemned.is_some() => NextStep::Do(dismiss(container, grace_ms)),
+        ContainerState::Running { .. } if memory.unhealthy_stop_reason.is_some() => {
+            NextStep::Do(stop_or_remove(container, grace_ms))
+        }
         ContainerState::Running { .. } => match health::effective(&assignment.health, memory.image_check.as_ref()) {
             Effective::Unknown => NextStep::Do(Step::ReadImage),
             Effective::None | Effective::Check(_) if memory.waits_for_hooks(assignment) => {
                 NextStep::Do(Step::PostStart { container: container.id.clone() })
             }
-            Effective::None | Effective::Check(_) => NextStep::Rest,
+            Effective::None | Effective::Check(_) => NextStep::Idle,
         },
-        ContainerState::Exited(_) if memory.finished => NextStep::Rest,
-        ContainerState::Created | ContainerState::Exited(_) if blocked => NextStep::Rest,
+        ContainerState::Exited(_) if memory.finished => NextStep::Idle,
+        ContainerState::Created | ContainerState::Exited(_) if blocked => NextStep::Idle,
         ContainerState::Created | ContainerState::Exited(_) => match memory.retry_at.filter(|at| now < *at) {
             Some(at) => NextStep::Wait(at),
             None => NextStep::Do(Step::Start { container: container.id.clone() }),
         },
-        ContainerState::Transitional(_) => NextStep::Rest,
+        ContainerState::Transitional(_) => NextStep::Idle,
         ContainerState::Dead => NextStep::Do(Step::Remove { container: container.id.clone() }),
     }
 }
 
 /// Stop the container if it runs, otherwise remove it.
-pub fn dismiss(container: &Container, grace_ms: u64) -> Step {
+pub fn stop_or_remove(container: &Container, grace_ms: u64) -> Step {
     if container.state.needs_stop() {
         Step::Stop { container: container.id.clone(), grace_ms }
     } else {

@@ -10,21 +10,21 @@ use proto::task_state::TaskStatus;
 use super::observed::{Container, Observed, VolumesByPath};
 
 /// The container's anonymous volumes.
-pub fn unnamed(spec: &ContainerSpec, container: &Container) -> VolumesByPath {
+pub fn anonymous(spec: &ContainerSpec, container: &Container) -> VolumesByPath {
     let all = container.volumes.iter().filter(|(path, _)| !spec.covers(path));
     all.map(|(path, name)| (path.clone(), name.clone())).collect()
 }
 
 /// The anonymous volumes for a task's next container. By precedence: those of its last container, those in the
 /// assignment, and those of other containers in the slot (older servers send none).
-pub fn handed_over(
+pub fn inherited(
     set: &AssignmentSet,
     assignment: &Assignment,
     observed: &Observed,
     status: &TaskStatus,
 ) -> VolumesByPath {
     let others = observed.containers().filter(|c| c.task != assignment.task && is_of_slot(assignment, c));
-    let others = others.filter_map(|c| Some(unnamed(&set.tasks.get(&c.task)?.container, c)));
+    let others = others.filter_map(|c| Some(anonymous(&set.tasks.get(&c.task)?.container, c)));
     let mut volumes: VolumesByPath = others.flatten().collect();
     volumes.extend(assignment.slot_volumes.clone());
     volumes.extend(status.volumes.clone());
@@ -33,9 +33,9 @@ pub fn handed_over(
 
 /// Whether another container in the slot shares an anonymous volume and is running or due to start first. Two databases
 /// on one directory would corrupt it.
-pub fn are_taken(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, container: &str) -> bool {
+pub fn are_in_use(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, container: &str) -> bool {
     let Some(own) = observed.get(container) else { return false };
-    let volumes = unnamed(&assignment.container, own);
+    let volumes = anonymous(&assignment.container, own);
     let comes_first = |other: &Container| {
         let is_wanted = set.tasks.get(&other.task).is_some_and(|a| a.desired == Desired::Run);
         other.task < assignment.task && is_wanted

@@ -140,7 +140,7 @@ impl World {
                     let earlier = self.busy.insert(*task, step.clone());
                     assert_eq!(earlier, None, "{task} does two things at once");
                 }
-                Action::Dismiss { container, step } => {
+                Action::CleanUpOrphan { container, step } => {
                     assert_eq!(self.dismissing.insert(container.clone(), step.clone()), None);
                 }
                 Action::RemoveVolume { .. } | Action::Report { .. } | Action::Cancel { .. } => {}
@@ -153,7 +153,7 @@ impl World {
         let busy: BTreeSet<TaskId> = self.busy.keys().copied().collect();
         self.observed.replace_all(self.engine.values().cloned().collect(), &busy);
         let seen: Vec<TaskId> = self.memory.tasks.keys().filter(|t| !busy.contains(t)).copied().collect();
-        seen.into_iter().for_each(|task| self.memory.looked_at(task));
+        seen.into_iter().for_each(|task| self.memory.mark_observed(task));
     }
 
     /// Adds a container directly to the simulated Docker.
@@ -207,7 +207,7 @@ impl World {
         if let Some(task) = self.observed.get(container).map(|c| c.task) {
             self.look(task);
         }
-        self.memory.settle_stranger(container, true, self.now);
+        self.memory.settle_orphan(container, true, self.now);
     }
 
     /// Completes the task's step in flight as cancelled.
@@ -217,9 +217,9 @@ impl World {
         }
     }
 
-    pub fn fail(&mut self, task: TaskId, trouble: Trouble) {
+    pub fn fail(&mut self, task: TaskId, failure: StepFailure) {
         if self.busy.remove(&task).is_some() {
-            self.memory.settle(task, Outcome::Failed(trouble), self.now, self.wall());
+            self.memory.settle(task, Outcome::Failed(failure), self.now, self.wall());
         }
     }
 
@@ -286,7 +286,7 @@ impl World {
         let old: Vec<String> = self.observed.of_task(task).map(|c| c.id.clone()).collect();
         old.iter().for_each(|id| self.observed.gone(id));
         self.engine.values().filter(|c| c.task == task).cloned().for_each(|c| self.observed.put(c));
-        self.memory.looked_at(task);
+        self.memory.mark_observed(task);
     }
 
     pub fn sample(&mut self, task: TaskId, passed: bool) {

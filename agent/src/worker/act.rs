@@ -40,7 +40,7 @@ impl Worker {
                     cancel.cancel();
                 }
             }
-            Action::Dismiss { container, step } => self.dismiss(container, step),
+            Action::CleanUpOrphan { container, step } => self.clean_up_orphan(container, step),
             Action::Task { task, step } => {
                 // When stopping a task that is not ready, capture its log, which may explain why.
                 if let (Step::Stop { .. }, Some(memory)) = (&step, self.memory.task(task)) {
@@ -97,12 +97,12 @@ impl Worker {
         });
     }
 
-    fn dismiss(&mut self, container: String, step: Step) {
+    fn clean_up_orphan(&mut self, container: String, step: Step) {
         let Some(task) = self.observed.get(&container).map(|c| c.task) else { return };
         let (runner, events) = (self.runner.clone(), self.events.clone());
         tokio::spawn(async move {
-            let (done, seen) = runner.dismiss(&step).await;
-            let _ = events.send(Event::Dismissed { container, task, done, seen });
+            let (done, seen) = runner.clean_up_orphan(&step).await;
+            let _ = events.send(Event::OrphanCleanedUp { container, task, done, seen });
         });
     }
 

@@ -14,8 +14,8 @@
 mod act;
 mod probes;
 mod start_limit;
+mod step_failure;
 mod steps;
-mod trouble;
 mod watch;
 
 #[cfg(test)]
@@ -40,7 +40,7 @@ use crate::clock::Clock;
 use crate::dataplane::gate::NetworkGate;
 use crate::engine::ContainerState;
 use crate::engine::health::Sample;
-use crate::engine::{Container, Memory, Observed, Outcome, next_deadline, own_endpoints, strangers};
+use crate::engine::{Container, Memory, Observed, Outcome, next_deadline, orphans, own_endpoints};
 use crate::files::Files;
 use crate::history::NodeHistory;
 use crate::images::garbage_collection::OwnImages;
@@ -91,7 +91,7 @@ pub(crate) enum Event {
     Listed { begun: u64, list: Result<Vec<Container>, RuntimeError> },
     Looked { task: TaskId, container: String, begun: u64, seen: ContainerLook },
     StepEnded { task: TaskId, outcome: Outcome, seen: ContainerLook },
-    Dismissed { container: String, task: TaskId, done: bool, seen: ContainerLook },
+    OrphanCleanedUp { container: String, task: TaskId, done: bool, seen: ContainerLook },
     VolumeEnded { name: String, result: Result<(), RuntimeError> },
     Sample { task: TaskId, incarnation: u32, sample: Sample },
     LastLog { task: TaskId, incarnation: u32, lines: Vec<String> },
@@ -244,7 +244,7 @@ impl Worker {
             Event::StepEnded { task, outcome, seen } => {
                 self.cancels.remove(&task);
                 let unknown =
-                    matches!(outcome, Outcome::Cancelled | Outcome::Failed(crate::engine::Trouble::Unknown(_)));
+                    matches!(outcome, Outcome::Cancelled | Outcome::Failed(crate::engine::StepFailure::Unknown(_)));
                 self.mark_settled(task);
                 self.put(seen);
                 self.memory.settle(task, outcome, now, wall);
@@ -253,10 +253,10 @@ impl Worker {
                 }
                 self.look_if_missed(task);
             }
-            Event::Dismissed { container, task, done, seen } => {
+            Event::OrphanCleanedUp { container, task, done, seen } => {
                 self.mark_settled(task);
                 self.put(seen);
-                self.memory.settle_stranger(&container, done, now);
+                self.memory.settle_orphan(&container, done, now);
             }
             Event::VolumeEnded { name, result } => {
                 if let Err(error) = &result {
@@ -279,13 +279,13 @@ impl Worker {
             tracing::warn!(%error, "lost the connection to Docker; containers are left as they are");
         }
         self.engine_problem = error.to_string();
-        self.observed.doubt();
+        self.observed.mark_stale();
     }
 
     /// Handles a Docker event. `die` removes the task from discovery without waiting for an inspect.
     fn hinted(&mut self, hint: &Hint) {
         let ended = matches!(hint.action.as_str(), "die" | "destroy" | "kill" | "oom");
-        if hint.action == "die" && self.memory.suspect(hint.task, &hint.container_id) {
+        if hint.action == "die" && self.memory.note_die_event(hint.task, &hint.container_id) {
             // Treat inspects that began before this event as stale.
             self.mark_settled(hint.task);
             self.publish();
@@ -321,8 +321,8 @@ impl Worker {
         } else {
             self.put(seen);
             // After an unknown outcome only a full list will do: the step may have left a second container.
-            if !self.memory.task(task).is_some_and(|t| t.unsure) {
-                self.memory.looked_at(task);
+            if !self.memory.task(task).is_some_and(|t| t.outcome_unknown) {
+                self.memory.mark_observed(task);
             }
         }
     }
@@ -352,8 +352,8 @@ impl Worker {
         self.observed.replace_all(list, &newer);
         self.engine_problem.clear();
         let fresh: Vec<TaskId> = self.memory.tasks.keys().filter(|id| !newer.contains(id)).copied().collect();
-        fresh.into_iter().for_each(|id| self.memory.looked_at(id));
-        let left = self.memory.tasks.values().any(|task| task.unsure);
+        fresh.into_iter().for_each(|id| self.memory.mark_observed(id));
+        let left = self.memory.tasks.values().any(|task| task.outcome_unknown);
         self.list_at = Instant::now() + if left { Duration::ZERO } else { LIST_EVERY };
     }
 
@@ -417,7 +417,7 @@ impl Worker {
             container(id).filter(|c| !c.is_empty()).map(|c| (*id, (c, source)))
         });
         let strangers: Vec<Stranger> =
-            if self.observed.is_complete() { strangers(set, &self.observed) } else { Vec::new() };
+            if self.observed.is_complete() { orphans(set, &self.observed) } else { Vec::new() };
         let pid =
             |c: &Container| if let ContainerState::Running { pid, .. } = c.state { Some((c.task, pid)) } else { None };
         View {

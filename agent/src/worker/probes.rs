@@ -72,7 +72,7 @@ impl Drop for Probes {
 }
 
 fn is_asked(task: &TaskMemory) -> bool {
-    task.status.phase == Phase::Running && task.condemned.is_none() && !task.suspect
+    task.status.phase == Phase::Running && task.unhealthy_stop_reason.is_none() && !task.die_event_pending
 }
 
 fn probed_address(set: &AssignmentSet, task: &Assignment) -> Option<IpAddr> {

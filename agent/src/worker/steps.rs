@@ -10,11 +10,11 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::start_limit::{StartLimit, has_idle_processor};
-use super::trouble::trouble;
+use super::step_failure::step_failure;
 use crate::dataplane::gate::NetworkGate;
 use crate::engine::health::ImageCheck;
 use crate::engine::observed::VolumesByPath;
-use crate::engine::{Container, Outcome, Step, Trouble};
+use crate::engine::{Container, Outcome, Step, StepFailure};
 use crate::files::{Files, TaskFiles};
 use crate::history::NodeHistory;
 use crate::hooks;
@@ -63,12 +63,12 @@ pub struct StepContext {
 /// How a step ended early.
 enum StepError {
     Cancelled,
-    Trouble(Trouble),
+    Failed(StepFailure),
 }
 
 impl From<RuntimeError> for StepError {
     fn from(error: RuntimeError) -> StepError {
-        StepError::Trouble(trouble(&error))
+        StepError::Failed(step_failure(&error))
     }
 }
 
@@ -108,12 +108,12 @@ impl StepRunner {
         match ended {
             Ok(ended) => ended,
             Err(StepError::Cancelled) => (Outcome::Cancelled, ContainerLook::Unknown),
-            Err(StepError::Trouble(trouble)) => (Outcome::Failed(trouble), self.after_failure(step).await),
+            Err(StepError::Failed(failure)) => (Outcome::Failed(failure), self.after_failure(step).await),
         }
     }
 
     /// Stops or removes a container outside a task's normal steps. Returns whether that succeeded.
-    pub async fn dismiss(&self, step: &Step) -> (bool, ContainerLook) {
+    pub async fn clean_up_orphan(&self, step: &Step) -> (bool, ContainerLook) {
         let ended = match step {
             Step::Stop { container, grace_ms } => self.stop(container, *grace_ms).await,
             Step::Remove { container } => self.remove(container).await,
@@ -188,7 +188,7 @@ impl StepRunner {
                 Err(error) => return Err(error.into()),
             }
         }
-        let none = || StepError::Trouble(Trouble::Refused("it has no name".into()));
+        let none = || StepError::Failed(StepFailure::Refused("it has no name".into()));
         Err(taken.map_or_else(none, StepError::from))
     }
 
@@ -208,12 +208,12 @@ impl StepRunner {
                     "image `{}` is pinned to an id that is not on this node or in a registry; load it here, or apply another image",
                     spec.image
                 );
-                return Err(StepError::Trouble(Trouble::Fetch(why)));
+                return Err(StepError::Failed(StepFailure::Fetch(why)));
             }
             (None, PullPolicy::Never) => {
                 let why =
                     format!("image `{reference}` is not on this node and `pull_policy: never` forbids pulling it");
-                return Err(StepError::Trouble(Trouble::Fetch(why)));
+                return Err(StepError::Failed(StepFailure::Fetch(why)));
             }
             (_, PullPolicy::Missing | PullPolicy::Always) => {}
         }
@@ -224,7 +224,8 @@ impl StepRunner {
             // The tag is cosmetic; the digest decides which image runs.
             let _ = self.runtime.name_image(reference, &spec.image).await;
         }
-        let gone = || StepError::Trouble(Trouble::Fetch(format!("image `{reference}` is missing after it was pulled")));
+        let gone =
+            || StepError::Failed(StepFailure::Fetch(format!("image `{reference}` is missing after it was pulled")));
         self.runtime.image(reference).await?.ok_or_else(gone)
     }
 
@@ -263,7 +264,7 @@ impl StepRunner {
             placed = self.files.ensure(&context.assignment, &resolv_conf) => placed,
             () = context.cancel.cancelled() => return Err(StepError::Cancelled),
         };
-        placed.map_err(|error| StepError::Trouble(Trouble::Fetch(error.to_string())))
+        placed.map_err(|error| StepError::Failed(StepFailure::Fetch(error.to_string())))
     }
 
     async fn start(&self, container: &str, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
@@ -275,12 +276,12 @@ impl StepRunner {
             context.cancel.run_until_cancelled(access.until_attached(container)).await.ok_or(StepError::Cancelled)?;
         }
         let rules = context.cancel.run_until_cancelled(self.gate.before_start(&context.assignment)).await;
-        rules.ok_or(StepError::Cancelled)?.map_err(|why| StepError::Trouble(Trouble::Fetch(why)))?;
+        rules.ok_or(StepError::Cancelled)?.map_err(|why| StepError::Failed(StepFailure::Fetch(why)))?;
         // A fenced start waits for no permit: its lease could end meanwhile.
         if let Some(fence) = &context.fence {
             let lease =
                 context.cancel.run_until_cancelled(fence.before_start(context.assignment.task, container)).await;
-            let unwatched = |error| StepError::Trouble(Trouble::Fetch(format!("cannot set up its fence: {error}")));
+            let unwatched = |error| StepError::Failed(StepFailure::Fetch(format!("cannot set up its fence: {error}")));
             lease.ok_or(StepError::Cancelled)?.map_err(unwatched)?;
             self.runtime.start(container).await?;
             return self.certain(container).await;
@@ -306,7 +307,7 @@ impl StepRunner {
         let (outcome, seen) = self.certain(container).await?;
         if matches!(&seen, ContainerLook::Container(c) if c.state.needs_stop()) {
             let why = "its container still runs after the engine stopped it".into();
-            return Err(StepError::Trouble(Trouble::Refused(why)));
+            return Err(StepError::Failed(StepFailure::Refused(why)));
         }
         Ok((outcome, seen))
     }
@@ -333,7 +334,7 @@ impl StepRunner {
         match self.runtime.inspect(container).await {
             Ok(seen) => Ok((Outcome::Done, ContainerLook::Container(Box::new(seen)))),
             Err(RuntimeError::NotFound { .. }) => Ok((Outcome::Done, ContainerLook::Gone(container.to_owned()))),
-            Err(error) => Err(StepError::Trouble(Trouble::Unknown(error.to_string()))),
+            Err(error) => Err(StepError::Failed(StepFailure::Unknown(error.to_string()))),
         }
     }
 
@@ -387,7 +388,7 @@ async fn paths(context: &StepContext) -> Result<(), StepError> {
         {
             let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
             let why = format!("`{path}`, to be mounted at {}, is not on {host}; put it there", mount.target);
-            return Err(StepError::Trouble(Trouble::Refused(why)));
+            return Err(StepError::Failed(StepFailure::Refused(why)));
         }
     }
     Ok(())

@@ -36,21 +36,21 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         return AffectedNodes::All;
     }
     let (mut nodes, mut all) = (BTreeSet::new(), false);
-    for [old, new] in State::services_moved(before, after) {
+    for [old, new] in State::services_changed(before, after) {
         // Every node forwards every published port.
         all |= forwarded(old) != forwarded(new);
         // Assignments include the service's restart policy and health check.
         nodes.extend(old.or(new).into_iter().flat_map(|service| after.tasks_of(&service.key)).map(|task| task.node));
     }
-    for task in State::tasks_moved(before, after).flatten().flatten() {
+    for task in State::tasks_changed(before, after).flatten().flatten() {
         nodes.insert(task.node);
         // The old task's drain time depends on whether a prepared replacement is waiting for it.
         if task.desired == Desired::Prepare {
             nodes.extend(after.tasks_in(&task.service, task.slot).map(|other| other.node));
         }
     }
-    nodes.extend(State::volumes_moved(before, after).flatten().flatten().map(|volume| volume.key.node));
-    for [old, new] in State::nodes_moved(before, after) {
+    nodes.extend(State::volumes_changed(before, after).flatten().flatten().map(|volume| volume.key.node));
+    for [old, new] in State::nodes_changed(before, after) {
         if old.map(|node| (&node.network, &node.verdicts)) != new.map(|node| (&node.network, &node.verdicts)) {
             nodes.extend(old.or(new).map(|node| node.info.id));
         }

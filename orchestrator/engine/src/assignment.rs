@@ -44,7 +44,7 @@ impl AssignmentProjection {
         if affected == AffectedNodes::All {
             self.forwards = forwards(state).into();
         }
-        if State::volumes_moved(&before, state).flatten().flatten().any(|volume| volume.removing) {
+        if State::volumes_changed(&before, state).flatten().flatten().any(|volume| volume.removing) {
             self.volumes_to_remove = volumes_to_remove(state);
         }
         affected

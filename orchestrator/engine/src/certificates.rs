@@ -1,4 +1,4 @@
-//! Which certificates the routes need, and what is due for each. The leader's `certificates` room carries it out.
+//! Which certificates the routes need, and what is due for each. The leader's `certificates` module carries it out.
 
 use proto::revision::Wall;
 use proto::route::{AcmeSettings, ChallengeKind, LETS_ENCRYPT_STAGING, is_local_name, wildcard_of};

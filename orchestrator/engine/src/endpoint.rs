@@ -55,7 +55,7 @@ impl EndpointProjection {
         let before = std::mem::replace(&mut self.state, state.clone());
         let mut concerned = self.concerned(&before, state);
         let declared = |service: Option<&Arc<Service>>| service.map(|s| networks::internal_of(s)).unwrap_or_default();
-        if State::services_moved(&before, state).any(|[old, new]| declared(old) != declared(new)) {
+        if State::services_changed(&before, state).any(|[old, new]| declared(old) != declared(new)) {
             // Any project may use such a network as an external one.
             self.internal = networks::internal(state);
             concerned.extend(self.table.services.keys().cloned());
@@ -68,7 +68,7 @@ impl EndpointProjection {
         }
         // Any service may be the one that a forward-auth URL names.
         let respecified =
-            State::services_moved(&before, state).any(|[old, new]| old.map(|s| &s.spec) != new.map(|s| &s.spec));
+            State::services_changed(&before, state).any(|[old, new]| old.map(|s| &s.spec) != new.map(|s| &s.spec));
         let names_services = || table.gateway.routes.iter().any(|served| served.route.forward_auths().next().is_some());
         if gateway::may_differ(&before, state) || (respecified && names_services()) {
             changed |= replace(&mut table.gateway, Arc::new(gateway::table(state)));
@@ -92,8 +92,8 @@ impl EndpointProjection {
     /// The services whose entries may differ.
     fn concerned(&self, before: &State, after: &State) -> BTreeSet<ServiceKey> {
         let on_nodes = changed_nodes(before, after).flat_map(|node| after.tasks_on(node));
-        let tasks = State::tasks_moved(before, after).flatten().flatten().chain(on_nodes);
-        let services = State::services_moved(before, after).flatten().flatten();
+        let tasks = State::tasks_changed(before, after).flatten().flatten().chain(on_nodes);
+        let services = State::services_changed(before, after).flatten().flatten();
         let direct: BTreeSet<&ServiceKey> = tasks.map(|t| &t.service).chain(services.map(|s| &s.key)).collect();
         // With a `network_mode`, addresses and networks are those of other services of the project.
         let borrows = |service: &&Arc<Service>| {
@@ -108,7 +108,7 @@ impl EndpointProjection {
 
 /// The nodes that differ in what the table shows. A node's record also changes with each task that it gets.
 fn changed_nodes<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = NodeId> {
-    State::nodes_moved(before, after).filter_map(|versions| {
+    State::nodes_changed(before, after).filter_map(|versions| {
         let [old, new] = versions.map(|node| node.map(|node| (&node.info, node.is_up(), node.network)));
         old.or(new).filter(|_| old != new).map(|(info, ..)| info.id)
     })
@@ -120,7 +120,7 @@ fn replace<T: PartialEq>(place: &mut T, value: T) -> bool {
 }
 
 fn entry(state: &State, service: &Service, internal: &BTreeSet<String>) -> ServiceEndpoints {
-    let serves = |t: &Task| t.desired == Desired::Run && t.status.is_ready() && is_heard(state, t);
+    let serves = |t: &Task| t.desired == Desired::Run && t.status.is_ready() && is_on_live_node(state, t);
     let is_served = state.tasks_of(&service.key).any(|t| serves(t));
     ServiceEndpoints {
         ports: named_ports(service),
@@ -136,7 +136,8 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
     let will_run =
         |t: &Task| !t.is_complete() && !service.gave_up(t) && t.status.failures_in_a_row < CRASH_LOOP_FAILURES;
     let connectivity = service.spec.connectivity.as_ref().filter(|_| !isolation.host_network);
-    let lost = state.tasks_of(&service.key).filter(|t| !is_heard(state, t) && t.container.isolation.is_on_bridge());
+    let lost =
+        state.tasks_of(&service.key).filter(|t| !is_on_live_node(state, t) && t.container.isolation.is_on_bridge());
     ServiceNetwork {
         address: service.address,
         mode: connectivity.map_or(EndpointMode::Dnsrr, |connectivity| connectivity.endpoint_mode),
@@ -161,17 +162,17 @@ fn addresses(state: &State, task: &Task) -> Option<Vec<IpAddr>> {
     owners.max_by_key(|owner| (owner.id < task.id, owner.id)).map(|owner| owner.addresses.clone())
 }
 
-fn is_heard(state: &State, task: &Task) -> bool {
+fn is_on_live_node(state: &State, task: &Task) -> bool {
     state.node(task.node).is_some_and(|n| n.is_up())
 }
 
 /// `is_served`: a task of its service that is to go on is ready.
 fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
-    let is_heard = is_heard(state, task);
+    let is_on_live_node = is_on_live_node(state, task);
     // What is only prepared has nobody at its address, under no name.
     // Without a network nobody can reach its address.
     let is_reachable = !task.container.isolation.no_network && !task.fenced_off;
-    if !is_heard || !is_reachable || task.status.phase == Phase::Stopped || task.desired == Desired::Prepare {
+    if !is_on_live_node || !is_reachable || task.status.phase == Phase::Stopped || task.desired == Desired::Prepare {
         return None;
     }
     let addresses = addresses(state, task)?;

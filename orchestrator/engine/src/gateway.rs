@@ -52,7 +52,7 @@ pub fn may_differ(before: &State, after: &State) -> bool {
         (routes, service.map(|s| (taken(s), is_label_proxy(&s.spec.container.image))).unwrap_or_default())
     };
     before.gateway() != after.gateway()
-        || State::services_moved(before, after).any(|[old, new]| share(old) != share(new))
+        || State::services_changed(before, after).any(|[old, new]| share(old) != share(new))
 }
 
 /// The service that a forward-auth URL of `from` names: in its project, or else on a network that both are on.
@@ -85,7 +85,10 @@ pub fn unknown_ports(state: &State) -> Vec<Arc<Task>> {
     let is_known =
         |s: &Service| state.gateway().image_ports.get(&s.key).is_some_and(|known| known.spec_hash == s.spec_hash);
     let open = state.services().filter(|s| s.spec.routes.iter().any(|route| route.port_from_image) && !is_known(s));
-    let can_say = |task: &Task| task.status.is_ready() && state.node(task.node).is_some_and(|node| node.is_up());
-    open.filter_map(|s| state.tasks_of(&s.key).find(|task| task.spec_hash == s.spec_hash && can_say(task)).cloned())
-        .collect()
+    let can_report_image =
+        |task: &Task| task.status.is_ready() && state.node(task.node).is_some_and(|node| node.is_up());
+    open.filter_map(|s| {
+        state.tasks_of(&s.key).find(|task| task.spec_hash == s.spec_hash && can_report_image(task)).cloned()
+    })
+    .collect()
 }

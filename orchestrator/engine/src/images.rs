@@ -67,7 +67,7 @@ impl PinnedImage {
     }
 
     /// Pins `spec` to this image.
-    pub fn fix(&self, spec: &mut ContainerSpec) {
+    pub fn pin(&self, spec: &mut ContainerSpec) {
         spec.image_id.clone_from(&self.id);
         spec.image_digest.clone_from(&self.digest);
     }
@@ -75,7 +75,7 @@ impl PinnedImage {
 
 impl ImageCandidates {
     /// The image to pin in the next release; `None` if it is unknown until a node pulls it.
-    pub fn meaning(&self, policy: PullPolicy) -> Option<PinnedImage> {
+    pub fn resolve(&self, policy: PullPolicy) -> Option<PinnedImage> {
         if policy == PullPolicy::Always {
             // A registry that does not answer changes nothing.
             let in_registry = self.in_registry.as_ref().map(|d| PinnedImage { id: String::new(), digest: d.clone() });
@@ -102,13 +102,13 @@ pub fn unsettled(state: &State) -> Vec<(ServiceKey, TaskId, NodeId)> {
     }
     let open = state.services().filter(|service| !service.removing && !service.spec.container.has_fixed_image());
     open.filter_map(|service| {
-        let task = state.tasks_of(&service.key).find(|task| can_say(service, task))?;
+        let task = state.tasks_of(&service.key).find(|task| can_report_image(service, task))?;
         Some((service.key.clone(), task.id, task.node))
     })
     .collect()
 }
 
-fn can_say(service: &Service, task: &Task) -> bool {
+fn can_report_image(service: &Service, task: &Task) -> bool {
     task.generation == service.generation && task.spec_hash == service.spec_hash && task.status.is_ready()
 }
 
@@ -195,8 +195,8 @@ mod tests {
                 in_registry: None,
                 has_several_nodes: nodes > 1,
             };
-            assert_eq!(found.meaning(PullPolicy::Missing), fixed(expect), "{present}: {named} of {nodes}");
-            assert_eq!(found.meaning(PullPolicy::Never), fixed(expect));
+            assert_eq!(found.resolve(PullPolicy::Missing), fixed(expect), "{present}: {named} of {nodes}");
+            assert_eq!(found.resolve(PullPolicy::Never), fixed(expect));
         }
     }
 
@@ -239,7 +239,7 @@ mod tests {
                 in_registry: in_registry.map(str::to_owned),
                 ..ImageCandidates::default()
             };
-            assert_eq!(found.meaning(policy), fixed(expect), "{policy:?} {present} {named} {in_registry:?}");
+            assert_eq!(found.resolve(policy), fixed(expect), "{policy:?} {present} {named} {in_registry:?}");
         }
     }
 }

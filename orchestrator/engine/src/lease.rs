@@ -13,14 +13,19 @@ use super::state::State;
 /// Extra lease time that a new leader gives every node to reconnect.
 pub const RECONNECT_ALLOWANCE_MS: u64 = 10_000;
 
-/// The lease expiry of each node. Once a lease has been found expired, only a heartbeat can renew it.
+/// The lease of each node. Once a lease has been found expired, only a heartbeat can renew it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leases {
-    until: BTreeMap<NodeId, Time>,
-    /// The last heartbeat of each node, or else the start of its first lease.
-    last_contact: BTreeMap<NodeId, Time>,
+    by_node: BTreeMap<NodeId, Lease>,
     /// When the leases were last checked for expiry.
-    judged_at: Time,
+    checked_at: Time,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Lease {
+    expires_at: Time,
+    /// The node's last heartbeat, or else the start of its first lease.
+    last_contact: Time,
 }
 
 // === impl Leases ===
@@ -28,42 +33,40 @@ pub struct Leases {
 impl Leases {
     /// A new leader's leases: every node that is up gets one, with extra time to reconnect.
     pub fn new_term(state: &State, now: Time) -> Leases {
-        let mut leases = Leases { judged_at: now, ..Leases::default() };
-        leases.meet(state, now);
+        let mut leases = Leases { checked_at: now, ..Leases::default() };
+        leases.sync_nodes(state, now);
         leases
     }
 
     /// Grants a first lease to nodes that are up and have none, and drops the leases of removed nodes.
-    pub fn meet(&mut self, state: &State, now: Time) {
+    pub fn sync_nodes(&mut self, state: &State, now: Time) {
         for removed in state.removed_nodes() {
-            self.until.remove(removed);
-            self.last_contact.remove(removed);
+            self.by_node.remove(removed);
         }
+        let first = Lease { expires_at: now.after_ms(LEASE_MS + RECONNECT_ALLOWANCE_MS), last_contact: now };
         for node in state.nodes().filter(|node| node.is_up()) {
-            self.until.entry(node.info.id).or_insert(now.after_ms(LEASE_MS + RECONNECT_ALLOWANCE_MS));
-            self.last_contact.entry(node.info.id).or_insert(now);
+            self.by_node.entry(node.info.id).or_insert(first);
         }
     }
 
     /// Renews a node's lease on a heartbeat.
-    pub fn heard(&mut self, node: NodeId, now: Time) {
-        let until = self.until.entry(node).or_insert(now);
-        *until = now.after_ms(LEASE_MS);
-        self.last_contact.insert(node, now);
+    pub fn renew(&mut self, node: NodeId, now: Time) {
+        self.by_node.insert(node, Lease { expires_at: now.after_ms(LEASE_MS), last_contact: now });
     }
 
     /// Grants a grace period when a connection closes, since the agent may be restarting. An expired lease is not
     /// revived, because a dead host's connection also closes eventually.
-    pub fn closed(&mut self, node: NodeId, now: Time) {
-        if let Some(until) = self.until.get_mut(&node).filter(|until| **until > self.judged_at) {
-            *until = now.after_ms(CLOSED_GRACE_MS);
+    pub fn connection_closed(&mut self, node: NodeId, now: Time) {
+        if let Some(lease) = self.by_node.get_mut(&node).filter(|lease| lease.expires_at > self.checked_at) {
+            lease.expires_at = now.after_ms(CLOSED_GRACE_MS);
         }
     }
 
-    /// Ends the first lease of a term that `began` then, unless the node has been heard since.
+    /// Ends the first lease of a term that `began` then, unless the node has renewed it since.
     pub fn withdraw_allowance(&mut self, node: NodeId, began: Time, now: Time) {
-        if self.ends(node) == Some(began.after_ms(LEASE_MS + RECONNECT_ALLOWANCE_MS)) {
-            self.until.insert(node, now);
+        let first_expiry = began.after_ms(LEASE_MS + RECONNECT_ALLOWANCE_MS);
+        if let Some(lease) = self.by_node.get_mut(&node).filter(|lease| lease.expires_at == first_expiry) {
+            lease.expires_at = now;
         }
     }
 
@@ -71,26 +74,26 @@ impl Leases {
     /// heartbeats itself, so all leases that were valid at the last check are extended.
     pub fn observe_loop(&mut self, now: Time, expected: Time) {
         if now.since_ms(expected) > HEARTBEAT_MS {
-            for until in self.until.values_mut().filter(|until| **until > self.judged_at) {
-                *until = (*until).max(now.after_ms(LEASE_MS));
+            for lease in self.by_node.values_mut().filter(|lease| lease.expires_at > self.checked_at) {
+                lease.expires_at = lease.expires_at.max(now.after_ms(LEASE_MS));
             }
         }
-        self.judged_at = now;
+        self.checked_at = now;
     }
 
     /// Whether the node has an unexpired lease.
-    pub fn is_kept(&self, node: NodeId, now: Time) -> bool {
-        self.until.get(&node).is_some_and(|until| now < *until)
+    pub fn is_valid(&self, node: NodeId, now: Time) -> bool {
+        self.by_node.get(&node).is_some_and(|lease| now < lease.expires_at)
     }
 
-    /// Whether it has sent nothing for the length of a lease. It may still have one, to reconnect or to restart.
+    /// Whether the node has sent nothing for the length of a lease. It may still have one, to reconnect or to restart.
     pub fn is_overdue(&self, node: NodeId, now: Time) -> bool {
-        self.last_contact.get(&node).is_none_or(|last| now.since_ms(*last) >= LEASE_MS)
+        self.by_node.get(&node).is_none_or(|lease| now.since_ms(lease.last_contact) >= LEASE_MS)
     }
 
     /// When the node's lease expires.
-    pub fn ends(&self, node: NodeId) -> Option<Time> {
-        self.until.get(&node).copied()
+    pub fn expires_at(&self, node: NodeId) -> Option<Time> {
+        self.by_node.get(&node).map(|lease| lease.expires_at)
     }
 }
 
@@ -103,57 +106,57 @@ mod tests {
     #[test]
     fn a_lease_lasts_from_the_last_heartbeat() {
         let mut leases = Leases::default();
-        assert!(!leases.is_kept(NODE, Time(0)));
-        leases.heard(NODE, Time(1_000));
-        assert!(leases.is_kept(NODE, Time(1_000 + LEASE_MS - 1)));
-        assert!(!leases.is_kept(NODE, Time(1_000 + LEASE_MS)));
+        assert!(!leases.is_valid(NODE, Time(0)));
+        leases.renew(NODE, Time(1_000));
+        assert!(leases.is_valid(NODE, Time(1_000 + LEASE_MS - 1)));
+        assert!(!leases.is_valid(NODE, Time(1_000 + LEASE_MS)));
     }
 
     #[test]
     fn a_closed_connection_is_not_silence() {
         let mut leases = Leases::default();
-        leases.heard(NODE, Time(0));
-        leases.closed(NODE, Time(100));
-        assert!(leases.is_kept(NODE, Time(100 + LEASE_MS)));
+        leases.renew(NODE, Time(0));
+        leases.connection_closed(NODE, Time(100));
+        assert!(leases.is_valid(NODE, Time(100 + LEASE_MS)));
         assert_eq!([LEASE_MS - 1, LEASE_MS].map(|ms| leases.is_overdue(NODE, Time(ms))), [false, true]);
-        assert!(!leases.is_kept(NODE, Time(100 + CLOSED_GRACE_MS)));
-        leases.heard(NODE, Time(200));
-        assert_eq!(leases.ends(NODE), Some(Time(200 + LEASE_MS)), "a heartbeat takes the usual lease up again");
+        assert!(!leases.is_valid(NODE, Time(100 + CLOSED_GRACE_MS)));
+        leases.renew(NODE, Time(200));
+        assert_eq!(leases.expires_at(NODE), Some(Time(200 + LEASE_MS)), "a heartbeat takes the usual lease up again");
     }
 
     #[test]
     fn a_late_loop_renews_before_it_judges() {
         let mut leases = Leases::default();
-        leases.heard(NODE, Time(0));
+        leases.renew(NODE, Time(0));
         leases.observe_loop(Time(60_000), Time(1_000));
-        assert!(leases.is_kept(NODE, Time(60_000)));
+        assert!(leases.is_valid(NODE, Time(60_000)));
         leases.observe_loop(Time(63_000), Time(62_900));
-        assert!(!leases.is_kept(NODE, Time(63_000)), "a punctual loop judges");
+        assert!(!leases.is_valid(NODE, Time(63_000)), "a punctual loop judges");
     }
 
     #[test]
     fn nothing_but_its_own_word_renews_what_ran_out() {
         let mut leases = Leases::default();
-        leases.heard(NODE, Time(0));
+        leases.renew(NODE, Time(0));
         leases.observe_loop(Time(LEASE_MS), Time(LEASE_MS));
-        leases.closed(NODE, Time(5_000));
-        assert!(!leases.is_kept(NODE, Time(5_000)), "somebody gave the connection of a dead host up");
+        leases.connection_closed(NODE, Time(5_000));
+        assert!(!leases.is_valid(NODE, Time(5_000)), "somebody gave the connection of a dead host up");
         leases.observe_loop(Time(60_000), Time(6_000));
-        assert!(!leases.is_kept(NODE, Time(60_000)), "its silence is older than the loop's");
-        leases.closed(NodeId(2), Time(60_000));
-        assert!(!leases.is_kept(NodeId(2), Time(60_000)), "of one that was never heard in this term");
-        leases.heard(NODE, Time(60_100));
-        assert!(leases.is_kept(NODE, Time(60_200)));
-        leases.closed(NODE, Time(60_300));
-        assert!(leases.is_kept(NODE, Time(60_300 + LEASE_MS)), "its agent restarts");
+        assert!(!leases.is_valid(NODE, Time(60_000)), "its silence is older than the loop's");
+        leases.connection_closed(NodeId(2), Time(60_000));
+        assert!(!leases.is_valid(NodeId(2), Time(60_000)), "of one that was never heard in this term");
+        leases.renew(NODE, Time(60_100));
+        assert!(leases.is_valid(NODE, Time(60_200)));
+        leases.connection_closed(NODE, Time(60_300));
+        assert!(leases.is_valid(NODE, Time(60_300 + LEASE_MS)), "its agent restarts");
     }
 
     #[test]
     fn a_connection_that_closed_while_the_loop_stood_still_was_kept() {
         let mut leases = Leases::default();
-        leases.heard(NODE, Time(0));
+        leases.renew(NODE, Time(0));
         leases.observe_loop(Time(1_000), Time(1_000));
-        leases.closed(NODE, Time(60_000));
-        assert!(leases.is_kept(NODE, Time(60_000 + LEASE_MS)));
+        leases.connection_closed(NODE, Time(60_000));
+        assert!(leases.is_valid(NODE, Time(60_000 + LEASE_MS)));
     }
 }

@@ -71,7 +71,7 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
         if service.is_global() {
             return cannot("it is global, and has a volume of its own on each node".to_owned());
         }
-        if (1..=service.spec.replicas).any(|slot| state.data_home(service, Slot(slot)).is_some()) {
+        if (1..=service.spec.replicas).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
             return cannot("it also has a volume without a name, which cannot be moved".to_owned());
         }
         let mut others = service.volumes.keys().flat_map(|name| state.volumes_named(&key.project, name));
@@ -80,7 +80,7 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
         {
             return cannot(format!("it also needs volume `{}`; name both in one command", other.key.name));
         }
-        match filter::judge(state, &capacity, &filter::TaskRequirements::on(state, service, to), node) {
+        match filter::check_node(state, &capacity, &filter::TaskRequirements::on(state, service, to), node) {
             Ok(()) | Err(Refusal::VolumeElsewhere(_)) => {}
             Err(refusal) => return cannot(refusal.to_string()),
         }

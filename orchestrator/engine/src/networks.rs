@@ -104,7 +104,8 @@ pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> V
         }
         let everybody = everybody.get_or_insert_with(|| memberships(before, after));
         let others = || everybody.iter().filter(|other| *other.key != service.key);
-        let cut = others().filter(|other| meet(&was_on, &other.before) && !meet(&is_on, &other.after));
+        let cut =
+            others().filter(|other| share_a_network(&was_on, &other.before) && !share_a_network(&is_on, &other.after));
         let (name, cut) = (&service.key.service, listed(cut.map(|other| other.key.to_string()).collect()));
         if !cut.is_empty() {
             notices.push(format!(
@@ -149,7 +150,7 @@ fn memberships<'a>(before: &State, after: &'a State) -> Vec<Membership<'a>> {
     staying.map(|s| Membership { key: &s.key, before: earlier(&s.key), after: of(after, s) }).collect()
 }
 
-fn meet(one: &Networks, other: &Networks) -> bool {
+fn share_a_network(one: &Networks, other: &Networks) -> bool {
     one.keys().any(|network| other.contains_key(network))
 }
 

@@ -10,7 +10,7 @@ use super::state::State;
 
 /// In the order of `State::nodes`.
 pub fn overlay_nodes(state: &State) -> Vec<OverlayNode> {
-    // Two private addresses may then lie in different networks, with a stranger at the other's address.
+    // Two private addresses may then lie in different networks, with an unrelated host at the other's address.
     let over_internet = has_public_server(state);
     let overlay_node = |node: &Node| {
         let (info, address) = (&node.info, address(node));

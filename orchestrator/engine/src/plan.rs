@@ -105,7 +105,8 @@ pub enum Change {
     /// Deletes an unreferenced config or secret.
     ForgetBlob { digest: BlobDigest },
     /// Decides what to do with an orphan: a container with Wherry's labels that is not assigned to the node.
-    JudgeStranger {
+    #[serde(rename = "judge_stranger")]
+    DecideOrphan {
         node: NodeId,
         /// Its Docker id.
         container: String,
@@ -212,7 +213,7 @@ impl fmt::Display for Change {
             Change::RemoveVolume { volume } => write!(f, "remove volume {}/{}", volume.project, volume.name),
             Change::ForgetVolume { volume } => write!(f, "forget volume {}/{}", volume.project, volume.name),
             Change::ForgetBlob { digest } => write!(f, "forget content {}", &digest.0[..digest.0.len().min(12)]),
-            Change::JudgeStranger { container, verdict, .. } => {
+            Change::DecideOrphan { container, verdict, .. } => {
                 let word = match verdict {
                     Some(Verdict::Keep) => "keep",
                     Some(Verdict::Stop) => "stop",

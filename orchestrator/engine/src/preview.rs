@@ -98,7 +98,7 @@ impl StateCopy<'_> {
     fn leases(&self) -> Leases {
         let mut leases = Leases::new_term(&self.copy, self.now);
         for node in self.copy.nodes() {
-            leases.closed(node.info.id, self.now);
+            leases.connection_closed(node.info.id, self.now);
         }
         leases
     }
@@ -118,7 +118,7 @@ impl StateCopy<'_> {
                 steps.push(Step { from: self.copy.clone(), plan: plan.clone() });
             }
             let acted = !plan.is_empty() && self.accepted(plan) > 0;
-            let reported = self.agents_obey();
+            let reported = self.simulate_agents();
             if acted || reported {
                 idle = 0;
                 continue;
@@ -166,12 +166,12 @@ impl StateCopy<'_> {
     }
 
     /// Simulates agents reporting success for their tasks. Returns false if no status changed.
-    fn agents_obey(&mut self) -> bool {
+    fn simulate_agents(&mut self) -> bool {
         let mut reports: BTreeMap<NodeId, Vec<(TaskId, TaskStatus)>> = BTreeMap::new();
         for service in self.copy.services_of(self.project) {
             for task in self.copy.tasks_of(&service.key) {
-                let is_heard = self.copy.node(task.node).is_some_and(|n| n.is_up());
-                if let Some(status) = self.obeyed(service, task).filter(|_| is_heard) {
+                let is_on_live_node = self.copy.node(task.node).is_some_and(|n| n.is_up());
+                if let Some(status) = self.simulated_status(service, task).filter(|_| is_on_live_node) {
                     reports.entry(task.node).or_default().push((task.id, status));
                 }
             }
@@ -185,7 +185,7 @@ impl StateCopy<'_> {
     }
 
     /// The task's next status if all goes well; `None` if it would not change.
-    fn obeyed(&self, service: &Service, task: &Task) -> Option<TaskStatus> {
+    fn simulated_status(&self, service: &Service, task: &Task) -> Option<TaskStatus> {
         let known = &task.status;
         let next = |phase| TaskStatus {
             incarnation: known.incarnation.max(1),
@@ -254,7 +254,7 @@ pub fn project_of(state: &State, change: &Change) -> Option<ProjectName> {
         | Change::MarkDown { .. }
         | Change::MarkUp { .. }
         | Change::ForgetBlob { .. }
-        | Change::JudgeStranger { .. } => None,
+        | Change::DecideOrphan { .. } => None,
     }
 }
 

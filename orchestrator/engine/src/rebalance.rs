@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};
 use crate::moves;
-use crate::placement::filter::{TaskRequirements, judge, may_hold, usable};
+use crate::placement::filter::{TaskRequirements, check_eligible, check_node, usable};
 use crate::placement::{FreeCapacity, score};
 use crate::state::State;
 
@@ -97,10 +97,11 @@ impl Balance<'_> {
             let (here, total_here) = (count(task.node), self.total(task.node));
             let emptier =
                 self.targets.iter().take_while(|(total, _)| if by_totals { total + 1 < total_here } else { here > 1 });
-            let eligible = emptier.filter_map(|(_, id)| state.node(*id)).filter(|n| may_hold(&service.spec, n).is_ok());
+            let eligible =
+                emptier.filter_map(|(_, id)| state.node(*id)).filter(|n| check_eligible(&service.spec, n).is_ok());
             let better = eligible.take(TARGETS_MAX).filter(|to| count(to.info.id) + u32::from(!by_totals) < here);
             let fitting = better.filter(|to| {
-                judge(state, &self.capacity, &wanted, to).is_ok()
+                check_node(state, &self.capacity, &wanted, to).is_ok()
                     && keeps_preferences(state, service, &counts, from, to)
             });
             let Some(to) = fitting.map(|to| to.info.id).min_by_key(|to| count(*to)) else { continue };

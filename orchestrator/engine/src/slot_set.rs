@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};
 use crate::moves::is_vacated;
-use crate::placement::filter::may_hold;
+use crate::placement::filter::check_eligible;
 use crate::state::State;
 
 /// The slots that a service should have.
@@ -40,15 +40,15 @@ impl SlotSet {
         if !service.is_global() {
             return SlotSet::Replicas(service.spec.replicas);
         }
-        let nodes = state.nodes().filter(|n| may_hold(&service.spec, n).is_ok() && !is_vacated(state, n));
+        let nodes = state.nodes().filter(|n| check_eligible(&service.spec, n).is_ok() && !is_vacated(state, n));
         SlotSet::Nodes(nodes.map(|n| (slot_of(n), SlotNode { node: n.info.id, is_up: n.is_up() })).collect())
     }
 
     /// Treats `nodes` as down, because their status is about to change.
     pub(crate) fn without(mut self, nodes: &BTreeSet<NodeId>) -> SlotSet {
-        if let SlotSet::Nodes(homes) = &mut self {
-            for home in homes.values_mut().filter(|h| nodes.contains(&h.node)) {
-                home.is_up = false;
+        if let SlotSet::Nodes(nodes_by_slot) = &mut self {
+            for slot_node in nodes_by_slot.values_mut().filter(|h| nodes.contains(&h.node)) {
+                slot_node.is_up = false;
             }
         }
         self
@@ -58,14 +58,18 @@ impl SlotSet {
     pub fn iter(&self) -> Box<dyn Iterator<Item = Slot> + '_> {
         match self {
             SlotSet::Replicas(replicas) => Box::new((1..=*replicas).map(Slot)),
-            SlotSet::Nodes(homes) => Box::new(homes.iter().filter(|(_, h)| h.is_up).map(|(slot, _)| *slot)),
+            SlotSet::Nodes(nodes_by_slot) => {
+                Box::new(nodes_by_slot.iter().filter(|(_, h)| h.is_up).map(|(slot, _)| *slot))
+            }
         }
     }
 
     pub fn count(&self) -> u32 {
         match self {
             SlotSet::Replicas(replicas) => *replicas,
-            SlotSet::Nodes(homes) => u32::try_from(homes.values().filter(|h| h.is_up).count()).unwrap_or(u32::MAX),
+            SlotSet::Nodes(nodes_by_slot) => {
+                u32::try_from(nodes_by_slot.values().filter(|h| h.is_up).count()).unwrap_or(u32::MAX)
+            }
         }
     }
 
@@ -73,28 +77,28 @@ impl SlotSet {
     pub fn contains(&self, slot: Slot) -> bool {
         match self {
             SlotSet::Replicas(replicas) => (1..=*replicas).contains(&slot.0),
-            SlotSet::Nodes(homes) => homes.get(&slot).is_some_and(|h| h.is_up),
+            SlotSet::Nodes(nodes_by_slot) => nodes_by_slot.get(&slot).is_some_and(|h| h.is_up),
         }
     }
 
     /// Like `contains`, but includes the slots of nodes that are down.
-    pub(crate) fn knows(&self, slot: Slot) -> bool {
-        self.contains(slot) || self.home(slot).is_some()
+    pub(crate) fn contains_even_if_down(&self, slot: Slot) -> bool {
+        self.contains(slot) || self.node_of(slot).is_some()
     }
 
     /// The node of a global service's slot; `None` for a replicated service or an unknown slot.
-    pub fn home(&self, slot: Slot) -> Option<NodeId> {
+    pub fn node_of(&self, slot: Slot) -> Option<NodeId> {
         match self {
             SlotSet::Replicas(_) => None,
-            SlotSet::Nodes(homes) => homes.get(&slot).map(|h| h.node),
+            SlotSet::Nodes(nodes_by_slot) => nodes_by_slot.get(&slot).map(|h| h.node),
         }
     }
 
     /// Whether the task's slot exists and, for a global service, the task is on that slot's node (even if down).
-    pub fn is_at_home(&self, task: &Task) -> bool {
+    pub fn includes_task(&self, task: &Task) -> bool {
         match self {
             SlotSet::Replicas(replicas) => task.slot.0 <= *replicas,
-            SlotSet::Nodes(_) => self.home(task.slot) == Some(task.node),
+            SlotSet::Nodes(_) => self.node_of(task.slot) == Some(task.node),
         }
     }
 

@@ -13,9 +13,9 @@ pub(crate) fn ago(at: Wall, now: Wall) -> String {
 }
 
 /// `exit code 137 (SIGKILL), killed for memory: ...`
-pub(crate) fn exit_words(status: &TaskStatus) -> String {
+pub(crate) fn describe_exit(status: &TaskStatus) -> String {
     let mut words = match status.exit_code {
-        Some(code) => format!("exit code {code}{}", signal_words(code)),
+        Some(code) => format!("exit code {code}{}", signal_suffix(code)),
         None => "exit code unknown".to_owned(),
     };
     if status.oom_killed {
@@ -31,7 +31,7 @@ pub(crate) fn exit_words(status: &TaskStatus) -> String {
 }
 
 /// Names the signal for common exit codes of the form 128 + signal.
-fn signal_words(code: i32) -> &'static str {
+fn signal_suffix(code: i32) -> &'static str {
     match code {
         129 => " (SIGHUP)",
         130 => " (SIGINT)",

@@ -87,7 +87,7 @@ fn people(mut states: watch::Receiver<Arc<State>>) -> watch::Receiver<()> {
                 () = sender.closed() => return,
             }
             let state = states.borrow_and_update().clone();
-            if !seen.knows_the_same_as(&state) {
+            if !seen.authorizes_same_callers(&state) {
                 sender.send_replace(());
             }
             seen = state;

@@ -180,7 +180,7 @@ fn token_view(token: &Token, now: Wall) -> v1::Token {
         used: token.used,
         made_at_unix_ms: token.made.0,
         expires_at_unix_ms: token.expires.0,
-        state: token.standing(now).err().unwrap_or(TokenState::Valid).to_string(),
+        state: token.check_usable(now).err().unwrap_or(TokenState::Valid).to_string(),
     }
 }
 

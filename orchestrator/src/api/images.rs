@@ -73,7 +73,7 @@ impl Api {
             if about.container.pull == PullPolicy::Always && found.in_registry.is_none() && is_known {
                 response.unanswered.push(about.service.to_string());
             }
-            if let Some(fixed) = found.meaning(about.container.pull) {
+            if let Some(fixed) = found.resolve(about.container.pull) {
                 let resolved = v1::ResolvedImage { image_id: fixed.id, image_digest: fixed.digest };
                 response.services.insert(about.service.to_string(), resolved);
             }

@@ -93,12 +93,11 @@ fn unplaced(preview: &Preview, project: &ProjectName) -> Vec<v1::UnplacedSlot> {
     for unplaced in preview.unplaced.iter().filter(|u| u.service.project == *project) {
         let Some(service) = preview.end.service(&unplaced.service) else { continue };
         // All slots of a service are unschedulable for the same reason, so compute it once.
-        let none =
-            judged.entry(&unplaced.service.service).or_insert_with(|| NoNode::judge(&preview.end, service, None));
+        let none = judged.entry(&unplaced.service.service).or_insert_with(|| NoNode::of(&preview.end, service, None));
         slots.push(v1::UnplacedSlot {
             service: Some((&unplaced.service).into()),
             slot: unplaced.slot.0,
-            why: none.in_a_line(),
+            why: none.one_line(),
             nodes: none.nodes,
             filters: none
                 .filters

@@ -73,12 +73,12 @@ fn rotation_view(state: &State, seen: &View, number: u64) -> v1::RotateSealingKe
             answer.key.clone_from(&rotation.to);
             answer.left = count(state.sealed_with(&rotation.from).count());
             if rotation.phase == RotationPhase::Spreading {
-                answer.waits_for = waits(&mut state.lacking(&rotation.to));
+                answer.waits_for = waits(&mut state.servers_without_key(&rotation.to));
             }
         }
         None => {
             let old = sealing.retired.last().map(String::as_str).unwrap_or_default();
-            answer.waits_for = waits(&mut state.holding(old));
+            answer.waits_for = waits(&mut state.servers_with_key(old));
             // Do not wait for an unreachable server: it deletes the old key when it returns.
             if answer.waits_for.iter().any(|server| !server.away) {
                 answer.phase = RotationState::Forgetting.to_string();

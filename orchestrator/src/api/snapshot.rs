@@ -56,7 +56,7 @@ fn project_view(state: &State, views: &Views, project: &Project) -> v1::Project 
         explain::project::own_services(state, &project.name).map(|s| views.service(state, s, service_view)).collect();
     v1::Project {
         name: project.name.to_string(),
-        state: explain::project::in_a_word(project, services.iter().filter_map(|s| s.state())).to_string(),
+        state: explain::project::state_from_services(project, services.iter().filter_map(|s| s.state())).to_string(),
         release: project.release,
         applied_at_unix_ms: project.applied_at.0,
         services: u32::try_from(services.len()).unwrap_or(u32::MAX),
@@ -147,7 +147,7 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
 
 fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, wall: Wall) -> v1::Node {
     let id: NodeId = node.info.id;
-    let explained = explain::node::judge(state, node, wall);
+    let explained = explain::node::summarize(state, node, wall);
     let reserved: Reservations = ledger.reserved(id);
     v1::Node {
         info: Some((&*node.info).into()),

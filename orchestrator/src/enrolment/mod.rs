@@ -1,6 +1,6 @@
 //! The `Enrolment` service: exchanges a join token for a certificate, and renews certificates.
 //!
-//! The token is verified here first, so unauthenticated input never reaches the Raft log. `engine/apply/identity` checks
+//! The token is verified here first, so unauthenticated input never reaches the Raft log. `apply/identity` checks
 //! it again, so that racing requests cannot reuse it. Authorization of the calls is in `access`.
 
 mod attempts;

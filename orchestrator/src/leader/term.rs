@@ -70,7 +70,7 @@ impl LeaderTerm {
     /// Runs one reconcile round. After proposing a non-empty plan, call `proposed` and start the next round at once.
     pub fn round(&mut self, state: &State, now: Time) -> Round {
         self.leases.observe_loop(now, self.expected);
-        self.leases.meet(state, now);
+        self.leases.sync_nodes(state, now);
         self.work.advance(state);
         let plan = reconcile_listed(&self.work, &self.leases, now);
         self.proposed = now;
@@ -93,8 +93,8 @@ impl LeaderTerm {
     /// Updates a node's lease from a connection event.
     pub fn take(&mut self, event: LeaseEvent, now: Time) {
         match event {
-            LeaseEvent::Heard(node) => self.leases.heard(node, now),
-            LeaseEvent::Closed(node) => self.leases.closed(node, now),
+            LeaseEvent::Heard(node) => self.leases.renew(node, now),
+            LeaseEvent::Closed(node) => self.leases.connection_closed(node, now),
             LeaseEvent::HostGone(node) => self.leases.withdraw_allowance(node, self.began, now),
         }
     }
@@ -139,8 +139,8 @@ mod tests {
         let mut term = heard_at(Time(0));
         term.round(&State::empty(), Time(100));
         term.proposed([], Time(60_000));
-        assert!(term.leases().is_kept(NODE, Time(60_000)));
-        assert!(!term.leases().is_kept(NODE, Time(60_000 + LEASE_MS)));
+        assert!(term.leases().is_valid(NODE, Time(60_000)));
+        assert!(!term.leases().is_valid(NODE, Time(60_000 + LEASE_MS)));
     }
 
     #[test]
@@ -150,7 +150,7 @@ mod tests {
             term.round(&State::empty(), Time(at));
         }
         term.proposed([], Time(3_000));
-        assert!(!term.leases().is_kept(NODE, Time(3_000)));
+        assert!(!term.leases().is_valid(NODE, Time(3_000)));
     }
 
     #[test]
@@ -158,6 +158,6 @@ mod tests {
         let mut term = heard_at(Time(0));
         term.round(&State::empty(), Time(2_500));
         term.proposed([LeaseEvent::Heard(NODE)], Time(3_000));
-        assert!(term.leases().is_kept(NODE, Time(3_000 + LEASE_MS - 1)));
+        assert!(term.leases().is_valid(NODE, Time(3_000 + LEASE_MS - 1)));
     }
 }

@@ -58,7 +58,7 @@ impl Keys {
             _ => None,
         };
         let own = self.raft.id();
-        let holding = state.holding(id).filter(|server| *server != own);
+        let holding = state.servers_with_key(id).filter(|server| *server != own);
         let others = holding.filter_map(|server| Some(state.server(server)?.info.peers.clone()));
         let mut problems = Vec::new();
         for address in leader.into_iter().chain(others).filter(|address| !address.is_empty()) {

@@ -30,7 +30,8 @@ pub fn next(state: &State, has: impl Fn(&str) -> bool) -> Option<RotationStep> {
     match rotation.phase {
         RotationPhase::Spreading if !has(&rotation.to) => Some(RotationStep::Draw),
         RotationPhase::Spreading => {
-            let is_spread = state.servers().next().is_some() && state.lacking(&rotation.to).next().is_none();
+            let is_spread =
+                state.servers().next().is_some() && state.servers_without_key(&rotation.to).next().is_none();
             is_spread.then(|| RotationStep::Use(rotation.to.clone()))
         }
         RotationPhase::Resealing => {
@@ -106,7 +107,7 @@ mod tests {
         assert_eq!(next(&state, |_| true), None, "no server has said what it has");
         server(&mut state, &["a"]);
         assert_eq!(next(&state, |_| true), None);
-        assert_eq!(state.lacking("b").collect::<Vec<_>>(), [ServerId(1)]);
+        assert_eq!(state.servers_without_key("b").collect::<Vec<_>>(), [ServerId(1)]);
         server(&mut state, &["a", "b"]);
         assert_eq!(next(&state, |_| true), Some(RotationStep::Use("b".to_owned())));
         assert_eq!(next(&state, |_| false), Some(RotationStep::Draw), "it could seal nothing with it");
@@ -131,6 +132,6 @@ mod tests {
         assert_eq!(next(&state, |_| true), Some(RotationStep::Finish("b".to_owned())));
         say(&mut state, Command::FinishKeyRotation { to: "b".to_owned() });
         assert_eq!(next(&state, |_| true), None);
-        assert_eq!(state.holding("a").count(), 1);
+        assert_eq!(state.servers_with_key("a").count(), 1);
     }
 }

@@ -80,7 +80,7 @@ impl Promise for Checks {
             ..before
         };
         self.counted.insert(key, after);
-        if memory.condemned.is_some() && !after.ever_passed && !may_end(assignment, memory, check, age_ms) {
+        if memory.unhealthy_stop_reason.is_some() && !after.ever_passed && !may_end(assignment, memory, check, age_ms) {
             return Err(format!("{task} is ended {age_ms} ms after its start, and was never healthy"));
         }
         let is_unhealthy = memory.history.health == Health::Unhealthy;

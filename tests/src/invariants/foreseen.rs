@@ -28,7 +28,8 @@ impl Promise for Foreseen {
         let Fact::Reconciled { now, .. } = fact else { return Ok(()) };
         let leases = world.leader.leases();
         let up = world.state.nodes().filter(|n| n.is_up());
-        let Some(then) = up.filter_map(|n| leases.ends(n.info.id)).min().filter(|_| now.0.is_multiple_of(SAMPLED))
+        let Some(then) =
+            up.filter_map(|n| leases.expires_at(n.info.id)).min().filter(|_| now.0.is_multiple_of(SAMPLED))
         else {
             return Ok(());
         };

@@ -46,7 +46,7 @@ impl Promise for Names {
 fn is_dead(body: &Agent, set: &AssignmentSet, id: TaskId) -> bool {
     let (Some(memory), Some(assignment)) = (body.memory.task(id), set.tasks.get(&id)) else { return false };
     let may_answer = assignment.desired == Desired::Run || assignment.drain_ms == 0;
-    let alive = memory.status.is_ready() && !memory.suspect && may_answer;
+    let alive = memory.status.is_ready() && !memory.die_event_pending && may_answer;
     let told = body.table.services.get(&assignment.service).and_then(|s| s.endpoints.iter().find(|e| e.task == id));
     // What the table knows of a later start is not overruled by an older memory.
     let known = (memory.status.incarnation, memory.status.sequence);

@@ -190,7 +190,7 @@ impl World {
             }
         }
         self.command(Command::RegisterNode { info });
-        self.leases.heard(id, self.now);
+        self.leases.renew(id, self.now);
         Ok(())
     }
 
@@ -403,18 +403,18 @@ impl World {
 
     fn beat(&mut self) -> Done {
         for id in self.nodes.values() {
-            self.leases.heard(*id, self.now);
+            self.leases.renew(*id, self.now);
         }
         Ok(())
     }
 
     fn beat_of(&mut self, name: &str) -> Done {
-        self.leases.heard(*self.nodes.get(name).ok_or("no such node")?, self.now);
+        self.leases.renew(*self.nodes.get(name).ok_or("no such node")?, self.now);
         Ok(())
     }
 
     fn close(&mut self, name: &str) -> Done {
-        self.leases.closed(*self.nodes.get(name).ok_or("no such node")?, self.now);
+        self.leases.connection_closed(*self.nodes.get(name).ok_or("no such node")?, self.now);
         Ok(())
     }
 

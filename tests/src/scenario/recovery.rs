@@ -34,7 +34,7 @@ impl World {
             }
             [verb @ ("adopt" | "force")] => {
                 self.recover(Command::Recover { step: RecoveryStep::Adopt { force: verb == "force" } });
-                self.leases.meet(&self.state, self.now);
+                self.leases.sync_nodes(&self.state, self.now);
             }
             _ => return Err("no such command".to_owned()),
         }

@@ -3,7 +3,7 @@
 //! Judgements are the production engine's; this file only does what needs a runtime there.
 
 use agent::engine::health::{CheckSchedule, Effective, Sample, effective};
-use agent::engine::{Action, Memory, Observed, diff, next_deadline, own_endpoints, strangers};
+use agent::engine::{Action, Memory, Observed, diff, next_deadline, orphans, own_endpoints};
 use agent::reporter::Outbox;
 use agent_dataplane::dns::zone::{OwnEndpoint, OwnView, Zone};
 use proto::assignment::{AssignmentSet, Desired};
@@ -279,7 +279,7 @@ impl World {
         let body = &mut self.agents[agent];
         body.engine_problem = "the engine does not answer".to_owned();
         if lost {
-            body.observed.doubt();
+            body.observed.mark_stale();
         }
     }
 
@@ -365,8 +365,8 @@ impl World {
                 Some(container) => body.observed.put(container),
                 None => body.observed.gone(id),
             }
-            if !body.memory.task(task).is_some_and(|t| t.unsure) {
-                body.memory.looked_at(task);
+            if !body.memory.task(task).is_some_and(|t| t.outcome_unknown) {
+                body.memory.mark_observed(task);
             }
         } else {
             self.list_now(agent);
@@ -393,8 +393,8 @@ impl World {
         body.observed.replace_all(list, &newer);
         body.engine_problem.clear();
         let fresh: Vec<TaskId> = body.memory.tasks.keys().filter(|id| !newer.contains(id)).copied().collect();
-        fresh.into_iter().for_each(|id| body.memory.looked_at(id));
-        let left = body.memory.tasks.values().any(|task| task.unsure);
+        fresh.into_iter().for_each(|id| body.memory.mark_observed(id));
+        let left = body.memory.tasks.values().any(|task| task.outcome_unknown);
         body.list_at = if left { now + 1 } else { now + LIST_EVERY_MS };
     }
 
@@ -402,7 +402,7 @@ impl World {
         if !self.agents[agent].is_process(process) || !self.agents[agent].found {
             return;
         }
-        if self.agents[agent].memory.suspect(task, container) {
+        if self.agents[agent].memory.note_die_event(task, container) {
             self.agents[agent].mark_settled(task);
             self.name(agent);
         }
@@ -422,9 +422,9 @@ impl World {
         outcome: agent::engine::Outcome,
         seen: super::calls::Seen,
     ) {
-        use agent::engine::{Outcome, Trouble};
+        use agent::engine::{Outcome, StepFailure};
         let (now, wall) = self.clocks(agent);
-        let unknown = matches!(outcome, Outcome::Cancelled | Outcome::Failed(Trouble::Unknown(_)));
+        let unknown = matches!(outcome, Outcome::Cancelled | Outcome::Failed(StepFailure::Unknown(_)));
         let body = &mut self.agents[agent];
         body.calls.remove(&task);
         body.mark_settled(task);
@@ -453,7 +453,7 @@ impl World {
         let body = &mut self.agents[agent];
         body.mark_settled(task);
         body.put(seen);
-        body.memory.settle_stranger(container, done, now);
+        body.memory.settle_orphan(container, done, now);
         self.turn(agent);
     }
 
@@ -531,7 +531,7 @@ impl World {
                 self.agents[agent].outbox.put(task, status);
             }
             Action::Cancel { task } => self.cancel(agent, task),
-            Action::Dismiss { container, step } => self.call_dismiss(agent, container, step),
+            Action::CleanUpOrphan { container, step } => self.call_orphan_cleanup(agent, container, step),
             Action::Task { task, step } => {
                 if let Some(assignment) = set.tasks.get(&task) {
                     self.call_step(agent, assignment.clone(), step);
@@ -562,7 +562,7 @@ impl World {
     pub(super) fn conditions(&self, agent: usize) -> NodeConditions {
         let body = &self.agents[agent];
         let strangers = match &body.accepted {
-            Some(set) if body.observed.is_complete() => strangers(set, &body.observed),
+            Some(set) if body.observed.is_complete() => orphans(set, &body.observed),
             _ => Vec::new(),
         };
         NodeConditions {
@@ -603,7 +603,8 @@ impl World {
         let (mut wanted, mut fresh) = (BTreeMap::new(), Vec::new());
         for (id, assignment) in set.tasks.iter().filter(|(_, a)| a.desired == Desired::Run) {
             let Some(task) = body.memory.task(*id) else { continue };
-            let is_asked = task.status.phase == Phase::Running && task.condemned.is_none() && !task.suspect;
+            let is_asked =
+                task.status.phase == Phase::Running && task.unhealthy_stop_reason.is_none() && !task.die_event_pending;
             let Effective::Check(check) = effective(&assignment.health, task.image_check.as_ref()) else { continue };
             if !is_asked {
                 continue;

@@ -3,7 +3,7 @@
 //! A call does its work although its caller died meanwhile, if the engine had it already.
 
 use agent::engine::health::ImageCheck;
-use agent::engine::{Container, Outcome, Step, Trouble};
+use agent::engine::{Container, Outcome, Step, StepFailure};
 use proto::assignment::{Assignment, Desired, Verdict};
 use proto::id::TaskId;
 
@@ -37,14 +37,14 @@ pub struct Call {
     effect_at: u64,
     cancelled: bool,
     begun: u64,
-    result: Option<Result<Option<String>, Trouble>>,
+    result: Option<Result<Option<String>, StepFailure>>,
     pull: Option<Bad>,
 }
 
 #[derive(Debug, Clone)]
 enum Kind {
     Step { assignment: Box<Assignment>, step: Step },
-    Dismiss { task: TaskId, container: String, step: Step },
+    CleanUpOrphan { task: TaskId, container: String, step: Step },
     Volume { name: String },
 }
 
@@ -112,14 +112,14 @@ impl World {
         }
     }
 
-    pub(super) fn call_dismiss(&mut self, agent: usize, container: String, step: Step) {
+    pub(super) fn call_orphan_cleanup(&mut self, agent: usize, container: String, step: Step) {
         let Some(task) = self.agents[agent].observed.get(&container).map(|c| c.task) else { return };
         let set = self.agents[agent].accepted.clone();
         let judged = set.is_some_and(|s| s.verdicts.get(&container) == Some(&Verdict::Stop));
         self.touched(agent, task, container.clone(), if judged { Why::Judged } else { Why::Unjudged });
         let effect_ms = self.rng.skewed(20, 1_000);
         self.say(format_args!("agent {agent} dismisses {container}: {}", brief(&step)));
-        self.call(agent, Kind::Dismiss { task, container, step }, effect_ms);
+        self.call(agent, Kind::CleanUpOrphan { task, container, step }, effect_ms);
     }
 
     pub(super) fn call_remove_volume(&mut self, agent: usize, name: String) {
@@ -193,8 +193,8 @@ impl World {
     }
 
     /// What the call does, and what its caller will hear of it.
-    fn result(&mut self, host: usize, kind: &Kind, pull: Option<Bad>) -> Result<Option<String>, Trouble> {
-        let unknown = || Err(Trouble::Unknown("the engine did not answer in time".into()));
+    fn result(&mut self, host: usize, kind: &Kind, pull: Option<Bad>) -> Result<Option<String>, StepFailure> {
+        let unknown = || Err(StepFailure::Unknown("the engine did not answer in time".into()));
         if let Some(bad) = pull {
             self.saw(bad);
         }
@@ -214,12 +214,12 @@ impl World {
         self.do_at_engine(host, kind)
     }
 
-    fn do_at_engine(&mut self, host: usize, kind: &Kind) -> Result<Option<String>, Trouble> {
+    fn do_at_engine(&mut self, host: usize, kind: &Kind) -> Result<Option<String>, StepFailure> {
         match kind {
             Kind::Step { assignment, step: Step::Fetch } => {
                 let image = &assignment.container.image;
                 if Program::of(image).pull_ms().is_none() {
-                    return Err(Trouble::Fetch(format!("image `{image}` is not to be had")));
+                    return Err(StepFailure::Fetch(format!("image `{image}` is not to be had")));
                 }
                 self.hosts[host].images.insert(image.clone());
                 Ok(None)
@@ -227,24 +227,24 @@ impl World {
             Kind::Step { assignment, step: Step::Prepare { names, volumes, .. } } => {
                 let image = &assignment.container.image;
                 if Program::of(image).pull_ms().is_none() {
-                    return Err(Trouble::Fetch(format!("image `{image}` is not to be had")));
+                    return Err(StepFailure::Fetch(format!("image `{image}` is not to be had")));
                 }
                 self.hosts[host].images.insert(image.clone());
                 let made = self.hosts[host].create(host, names, volumes, assignment);
-                made.map(Some).map_err(Trouble::Refused)
+                made.map(Some).map_err(StepFailure::Refused)
             }
             Kind::Step { assignment, step: Step::Start { container } } => {
                 self.start_at_engine(host, container, assignment.task).map(|()| None)
             }
             Kind::Step { step: Step::Stop { container, .. }, .. }
-            | Kind::Dismiss { container, step: Step::Stop { .. }, .. } => {
+            | Kind::CleanUpOrphan { container, step: Step::Stop { .. }, .. } => {
                 self.end_process(host, container, 143);
                 Ok(None)
             }
             Kind::Step { step: Step::Remove { container }, .. }
-            | Kind::Dismiss { container, step: Step::Remove { .. }, .. } => {
+            | Kind::CleanUpOrphan { container, step: Step::Remove { .. }, .. } => {
                 if self.hosts[host].containers.get(container).is_some_and(|c| c.is_running()) {
-                    return Err(Trouble::Refused("it runs".into()));
+                    return Err(StepFailure::Refused("it runs".into()));
                 }
                 self.hosts[host].containers.remove(container);
                 Ok(None)
@@ -256,25 +256,25 @@ impl World {
                 Ok(None)
             }
             Kind::Step { step: Step::Rename { container, name }, .. } => {
-                self.hosts[host].rename(container, name).map(|()| None).map_err(Trouble::Refused)
+                self.hosts[host].rename(container, name).map(|()| None).map_err(StepFailure::Refused)
             }
-            Kind::Step { step: Step::PostStart { .. } | Step::ReadImage, .. } | Kind::Dismiss { .. } => Ok(None),
+            Kind::Step { step: Step::PostStart { .. } | Step::ReadImage, .. } | Kind::CleanUpOrphan { .. } => Ok(None),
         }
     }
 
-    fn start_at_engine(&mut self, host: usize, container: &str, task: TaskId) -> Result<(), Trouble> {
+    fn start_at_engine(&mut self, host: usize, container: &str, task: TaskId) -> Result<(), StepFailure> {
         let Some(real) = self.hosts[host].containers.get(container) else {
-            return Err(Trouble::Refused("no such container".into()));
+            return Err(StepFailure::Refused("no such container".into()));
         };
         let program = Program::of(&real.image);
         if program == Program::Refused {
-            return Err(Trouble::Refused("no such program in it".into()));
+            return Err(StepFailure::Refused("no such program in it".into()));
         }
         if real.is_running() {
             return Ok(());
         }
         if let Some(conflict) = self.hosts[host].conflict(container) {
-            return Err(Trouble::Refused(conflict));
+            return Err(StepFailure::Refused(conflict));
         }
         let (now, wall) = (self.now, self.wall(Some(host)));
         self.hosts[host].start(container, now, wall);
@@ -347,7 +347,7 @@ impl World {
                 );
                 self.step_ended(agent, assignment.task, outcome, seen);
             }
-            Kind::Dismiss { task, container, step } => {
+            Kind::CleanUpOrphan { task, container, step } => {
                 let (outcome, seen) = self.outcome(agent, &step, call.result.unwrap_or(Ok(None)));
                 self.dismissed(agent, task, &container, outcome == Outcome::Done, seen);
             }
@@ -355,7 +355,7 @@ impl World {
         }
     }
 
-    fn outcome(&mut self, agent: usize, step: &Step, result: Result<Option<String>, Trouble>) -> (Outcome, Seen) {
+    fn outcome(&mut self, agent: usize, step: &Step, result: Result<Option<String>, StepFailure>) -> (Outcome, Seen) {
         let container = match step {
             Step::Start { container }
             | Step::PostStart { container }
@@ -377,10 +377,12 @@ impl World {
                 (Step::Remove { container }, _) => (Outcome::Done, Seen::Gone(container.clone())),
                 (Step::Start { container } | Step::Stop { container, .. } | Step::Rename { container, .. }, _) => {
                     match self.inspect(agent, container) {
-                        Seen::Unknown => (Outcome::Failed(Trouble::Unknown("nobody could look".into())), Seen::Unknown),
+                        Seen::Unknown => {
+                            (Outcome::Failed(StepFailure::Unknown("nobody could look".into())), Seen::Unknown)
+                        }
                         Seen::Container(c) if matches!(step, Step::Stop { .. }) && c.state.needs_stop() => {
                             let why = "its container still runs after the engine stopped it".to_owned();
-                            (Outcome::Failed(Trouble::Refused(why)), Seen::Container(c))
+                            (Outcome::Failed(StepFailure::Refused(why)), Seen::Container(c))
                         }
                         seen => (Outcome::Done, seen),
                     }

@@ -147,7 +147,7 @@ fn excuse(world: &World, service: &Service, slot: Slot, tasks: &[&Task], home: O
         return service.gave_up(task).then_some("its restart policy leaves it at that");
     }
     let ledger = FreeCapacity::of(&world.state);
-    let placed = match home.or_else(|| world.state.data_home(service, slot)) {
+    let placed = match home.or_else(|| world.state.volume_node(service, slot)) {
         Some(node) => place_on(&world.state, &ledger, service, node),
         None => place(&world.state, &ledger, service, None),
     };

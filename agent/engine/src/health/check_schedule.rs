@@ -17,9 +17,9 @@ const PAUSE_MIN_MS: u64 = 10;
 const START_PARTS: u64 = 10;
 /// Delay before the first exec check. Run too early as root, it can create files that the application then cannot read
 /// (RabbitMQ's cookie). By this age images have dropped root, and the check can use the application's user. A
-/// `start_interval` below `HASTY_MS` skips the delay.
+/// `start_interval` below `SHORT_INTERVAL_MS` skips the delay.
 const FIRST_COMMAND_MS: u64 = 3_000;
-const HASTY_MS: u64 = 1_000;
+const SHORT_INTERVAL_MS: u64 = 1_000;
 
 /// When one container is checked, and which of its failures count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl CheckSchedule {
     /// Time until the first check, in milliseconds.
     pub fn first_ms(check: &HealthCheck, age_ms: u64) -> u64 {
         let is_command = matches!(check.probe, Probe::Exec { .. });
-        let first_ms = if is_command && check.start_interval_ms >= HASTY_MS { FIRST_COMMAND_MS } else { 0 };
+        let first_ms = if is_command && check.start_interval_ms >= SHORT_INTERVAL_MS { FIRST_COMMAND_MS } else { 0 };
         first_ms.min(check.interval_ms).saturating_sub(age_ms)
     }
 
@@ -86,7 +86,7 @@ impl CheckSchedule {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{History, Sample, judge};
+    use super::super::{History, Sample, evaluate};
     use super::*;
     use proto::spec::Probe;
     use proto::task_state::Health;
@@ -112,7 +112,7 @@ mod tests {
             let worth = pace.ended(check, age, age + 5, passed);
             age += 5;
             if let Some(counts) = worth {
-                history = judge(check, &history, &Sample { passed, counts, output: String::new() });
+                history = evaluate(check, &history, &Sample { passed, counts, output: String::new() });
             }
             if history.health != Health::Starting {
                 return (history.health, age.next_multiple_of(500));

@@ -70,7 +70,7 @@ impl Effective<'_> {
 }
 
 /// The updated history after one more check result.
-pub fn judge(check: &HealthCheck, history: &History, sample: &Sample) -> History {
+pub fn evaluate(check: &HealthCheck, history: &History, sample: &Sample) -> History {
     if sample.passed {
         return History { failures: 0, ever_passed: true, health: Health::Healthy };
     }
@@ -104,7 +104,7 @@ mod tests {
         let mut out = String::new();
         for sign in samples.chars() {
             history =
-                judge(check, &history, &Sample { passed: sign == '+', counts: sign != '.', output: String::new() });
+                evaluate(check, &history, &Sample { passed: sign == '+', counts: sign != '.', output: String::new() });
             out.push(history.health.as_str().chars().next().unwrap());
         }
         out

@@ -10,7 +10,7 @@ use proto::spec::RestartPolicy;
 use proto::task_state::{Health, Phase};
 
 use super::post_start::PostStart;
-use super::{Stopping, TaskMemory, is_left, moment, shortened};
+use super::{Stopping, TaskMemory, shortened, stays_stopped, to_monotonic};
 use crate::backoff;
 use crate::health::{self, History};
 use crate::observed::{Container, ContainerState, Exit, Observed, current};
@@ -37,34 +37,34 @@ impl TaskMemory {
     /// servers did not store them, so they are reported again for each assignment set that lacks them.
     pub(super) fn learn_volumes(&mut self, set: &AssignmentSet, assignment: &Assignment, observed: &Observed) {
         if let Some(container) = current(assignment, observed) {
-            let volumes = volumes::unnamed(&assignment.container, container);
+            let volumes = volumes::anonymous(&assignment.container, container);
             self.change(|status| status.volumes = volumes);
         }
         let is_shown = |(path, name): (&String, &String)| assignment.slot_volumes.get(path) == Some(name);
         let asked = Some((set.epoch, set.revision));
-        if !self.status.volumes.iter().all(is_shown) && self.told_volumes != asked {
-            self.told_volumes = asked;
+        if !self.status.volumes.iter().all(is_shown) && self.volumes_reported_for != asked {
+            self.volumes_reported_for = asked;
             self.status.sequence += 1;
         }
     }
 
     pub(super) fn fold_running(&mut self, assignment: &Assignment, observed: &Observed, now: Time, wall: Wall) {
         // A changed restart policy may restart a finished task.
-        self.finished &= is_left(assignment.restart, self.status.failures_in_a_row);
+        self.finished &= stays_stopped(assignment.restart, self.status.failures_in_a_row);
         let image_check = self.image_check.clone();
         let at_start = health::effective(&assignment.health, image_check.as_ref()).at_start();
         match current(assignment, observed) {
-            // Keep `suspect`: this observation may predate the `die` event.
+            // Keep `die_event_pending`: this observation may predate the `die` event.
             Some(Container { id, state: ContainerState::Running { started_at, .. }, .. }) => {
                 self.seen_running(assignment, (id, *started_at), at_start, now, wall);
             }
             Some(Container { id, state: ContainerState::Exited(exit), .. }) => {
-                self.suspect = false;
+                self.die_event_pending = false;
                 self.seen_exited(id, exit, assignment.restart, now, wall);
             }
             Some(_) => {}
             None if matches!(self.status.phase, Phase::Running | Phase::Starting) => {
-                self.suspect = false;
+                self.die_event_pending = false;
                 let gone = Exit { error: "its container was removed from outside".into(), ..Exit::default() };
                 self.ended(&gone, assignment.restart, now, wall);
             }
@@ -89,13 +89,13 @@ impl TaskMemory {
                 let health = self.with_hooks(assignment, checked);
                 self.change(|status| status.health = health);
             }
-            return self.forgive_if_it_lasted(now);
+            return self.reset_failures_if_stable(now);
         }
         if self.status.phase != Phase::Starting || self.gap > 0 {
             self.begin_incarnation(Phase::Starting);
         }
-        self.started = Some(moment(started_at, now, wall)).max(self.begun.take());
-        self.condemned = None;
+        self.started = Some(to_monotonic(started_at, now, wall)).max(self.begun.take());
+        self.unhealthy_stop_reason = None;
         self.post_start = PostStart::Due;
         self.halted = false;
         self.history = History { health: at_start, ..History::default() };
@@ -108,11 +108,11 @@ impl TaskMemory {
             status.started_at = Some(started_at);
             status.retry_at = None;
         });
-        self.forgive_if_it_lasted(now);
+        self.reset_failures_if_stable(now);
     }
 
-    fn forgive_if_it_lasted(&mut self, now: Time) {
-        if self.lasts_at().is_some_and(|at| at <= now) {
+    fn reset_failures_if_stable(&mut self, now: Time) {
+        if self.failures_reset_at().is_some_and(|at| at <= now) {
             self.change(|status| status.failures_in_a_row = 0);
         }
     }
@@ -143,19 +143,19 @@ impl TaskMemory {
                 status.message = "it was stopped with its node".into();
             });
         }
-        let condemned = self.condemned.take();
+        let unhealthy_stop_reason = self.unhealthy_stop_reason.take();
         let ran_ms = self.started.map_or(0, |at| now.since_ms(at));
         // A long run resets the failure count, unless it was stopped for being unhealthy.
-        let lasted = ran_ms >= RESTART_BACKOFF_RESET_MS && condemned.is_none();
+        let lasted = ran_ms >= RESTART_BACKOFF_RESET_MS && unhealthy_stop_reason.is_none();
         let before = if lasted { 0 } else { self.status.failures_in_a_row };
-        let completed = exit.code == Some(0) && condemned.is_none() && policy.completes(exit.by_itself);
+        let completed = exit.code == Some(0) && unhealthy_stop_reason.is_none() && policy.completes(exit.by_itself);
         let failures = if completed { 0 } else { before.saturating_add(1) };
-        self.finished = condemned.is_none() && is_left(policy, failures);
+        self.finished = unhealthy_stop_reason.is_none() && stays_stopped(policy, failures);
         let delay_ms = backoff::restart_ms(failures);
         self.retry_at = (!self.finished && delay_ms > 0).then(|| now.after_ms(delay_ms));
         self.started = None;
         let retry_at = self.retry_at.map(|_| Wall(wall.0 + delay_ms));
-        let message = if completed { String::new() } else { condemned.unwrap_or_else(|| cause(exit)) };
+        let message = if completed { String::new() } else { unhealthy_stop_reason.unwrap_or_else(|| cause(exit)) };
         self.change(|status| {
             status.phase = Phase::Exited;
             status.health = Health::None;
@@ -175,8 +175,8 @@ impl TaskMemory {
             let has_endpoint = self.status.is_ready() && !assignment.addresses.is_empty();
             self.stopping = Some(Stopping { drains_since: has_endpoint.then_some(now), is_registered: None });
         }
-        self.suspect = false;
-        self.condemned = None;
+        self.die_event_pending = false;
+        self.unhealthy_stop_reason = None;
         self.retry_at = None;
         if observed.of_task(assignment.task).next().is_none() {
             self.started = None;
@@ -190,7 +190,7 @@ impl TaskMemory {
                 status.retry_at = None;
             });
         } else if let (Phase::Running | Phase::Starting, Some(exit)) =
-            (self.status.phase, ended_one(assignment, observed))
+            (self.status.phase, last_exit(assignment, observed))
         {
             self.change(|status| {
                 status.phase = Phase::Exited;
@@ -203,7 +203,7 @@ impl TaskMemory {
     }
 }
 
-fn ended_one<'a>(assignment: &Assignment, observed: &'a Observed) -> Option<&'a Exit> {
+fn last_exit<'a>(assignment: &Assignment, observed: &'a Observed) -> Option<&'a Exit> {
     match &current(assignment, observed)?.state {
         ContainerState::Exited(exit) => Some(exit),
         _ => None,

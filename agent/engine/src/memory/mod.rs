@@ -27,7 +27,7 @@ const SEQUENCE_GAP: u64 = 1_000;
 /// Incarnation numbers skipped after an agent restart: the most that can begin between two writes to disk.
 const INCARNATION_GAP: u32 = 4;
 /// Safety margin for incarnations that the servers' endpoint table may not show yet.
-const TOLD_LATE: u32 = 1_000;
+const INCARNATION_MARGIN: u32 = 1_000;
 /// Maximum length of a status message, in bytes.
 const MESSAGE_MAX: usize = 1_000;
 
@@ -40,7 +40,7 @@ pub struct Memory {
     pub volumes: BTreeMap<String, VolumeMemory>,
     /// Retry state for unassigned containers that the server ordered stopped, by Docker id.
     #[serde(skip)]
-    pub strangers: BTreeMap<String, Attempts>,
+    pub orphans: BTreeMap<String, Attempts>,
     /// Incarnations of unknown tasks start above this. Set when the persisted state was lost.
     pub floor: u32,
 }
@@ -55,7 +55,8 @@ pub struct TaskMemory {
     /// The image's `HEALTHCHECK`; `None` until the image is inspected.
     pub image_check: Option<ImageCheck>,
     /// Set, with the reason, while the container is being stopped for failing its health check.
-    pub condemned: Option<String>,
+    #[serde(rename = "condemned")]
+    pub unhealthy_stop_reason: Option<String>,
     /// Progress of the `post_start` hooks in this incarnation.
     #[serde(default, skip_serializing_if = "post_start::PostStart::is_due")]
     pub post_start: post_start::PostStart,
@@ -89,10 +90,10 @@ pub struct TaskMemory {
     pub attempts: Attempts,
     /// Docker sent a `die` event that no inspect has confirmed yet.
     #[serde(skip)]
-    pub suspect: bool,
+    pub die_event_pending: bool,
     /// A Docker call had an unknown outcome. The task takes no step until it is observed again.
     #[serde(skip)]
-    pub unsure: bool,
+    pub outcome_unknown: bool,
     /// Sequence of the last status handed to the reporter.
     #[serde(skip)]
     pub reported: u64,
@@ -114,7 +115,7 @@ pub struct TaskMemory {
     pub renaming: Attempts,
     /// The version of the last assignment set that lacked the task's volumes and so triggered a new report.
     #[serde(skip)]
-    pub told_volumes: Option<(Epoch, Revision)>,
+    pub volumes_reported_for: Option<(Epoch, Revision)>,
 }
 
 /// The drain state of a task that was asked to stop.
@@ -157,12 +158,12 @@ impl Attempts {
 // === impl Memory ===
 
 impl Memory {
-    /// Fresh state after the persisted one was lost, with incarnations above any reported before. `told`: the highest
-    /// incarnation known from the servers, in case the wall clock went back.
-    pub fn after_loss(wall: Wall, told: u32) -> Memory {
+    /// Fresh state after the persisted one was lost, with incarnations above any reported before. `last_reported` is
+    /// the highest incarnation known from the servers, in case the wall clock went back.
+    pub fn after_loss(wall: Wall, last_reported: u32) -> Memory {
         // Incarnations begin less than once a second in the long run, so seconds since 2025 stay ahead of them.
         let seconds = u32::try_from((wall.0 / 1_000).saturating_sub(1_735_689_600)).unwrap_or(u32::MAX / 2);
-        Memory { floor: seconds.max(told.saturating_add(TOLD_LATE)), ..Memory::default() }
+        Memory { floor: seconds.max(last_reported.saturating_add(INCARNATION_MARGIN)), ..Memory::default() }
     }
 
     /// Adapts persisted state after an agent restart: converts times to the new clock, and advances every assigned
@@ -176,7 +177,7 @@ impl Memory {
         for task in self.tasks.values_mut() {
             task.status.sequence += SEQUENCE_GAP;
             task.gap += INCARNATION_GAP;
-            task.started = task.status.started_at.map(|at| moment(at, now, wall));
+            task.started = task.status.started_at.map(|at| to_monotonic(at, now, wall));
             // Cap the remaining backoff, in case the wall clock was set back.
             let pause_ms = backoff::fetch_ms(task.status.failures_in_a_row);
             task.retry_at = task.status.retry_at.map(|at| now.after_ms(at.0.saturating_sub(wall.0).min(pause_ms)));
@@ -191,10 +192,14 @@ impl Memory {
     }
 
     /// Handles a `die` event: takes the task out of discovery until it is inspected. Returns whether that is a change.
-    pub fn suspect(&mut self, task: TaskId, container_id: &str) -> bool {
+    pub fn note_die_event(&mut self, task: TaskId, container_id: &str) -> bool {
         match self.tasks.get_mut(&task) {
-            Some(m) if m.status.container_id == container_id && m.status.phase == Phase::Running && !m.suspect => {
-                m.suspect = true;
+            Some(m)
+                if m.status.container_id == container_id
+                    && m.status.phase == Phase::Running
+                    && !m.die_event_pending =>
+            {
+                m.die_event_pending = true;
                 true
             }
             _ => false,
@@ -215,7 +220,7 @@ impl Memory {
         for (id, assignment) in &set.tasks {
             let floor = self.floor;
             let task = self.tasks.entry(*id).or_insert_with(|| TaskMemory::above(floor));
-            if task.busy.is_some() || task.unsure {
+            if task.busy.is_some() || task.outcome_unknown {
                 continue;
             }
             task.count(assignment, observed);
@@ -235,22 +240,25 @@ impl Memory {
         self.tasks.retain(|id, task| {
             set.tasks.contains_key(id) || task.busy.is_some() || observed.of_task(*id).next().is_some()
         });
-        self.strangers.retain(|id, attempts| attempts.busy || observed.get(id).is_some());
+        self.orphans.retain(|id, attempts| attempts.busy || observed.get(id).is_some());
         self.volumes.retain(|name, volume| volume.attempts.busy || set.remove_volumes.contains(name));
     }
 
     /// Applies a health check result, unless it is for an earlier incarnation.
     pub fn sample(&mut self, set: &AssignmentSet, id: TaskId, incarnation: u32, sample: &Sample, now: Time) {
         let (Some(assignment), Some(task)) = (set.tasks.get(&id), self.tasks.get_mut(&id)) else { return };
-        if task.status.incarnation != incarnation || task.status.phase != Phase::Running || task.condemned.is_some() {
+        if task.status.incarnation != incarnation
+            || task.status.phase != Phase::Running
+            || task.unhealthy_stop_reason.is_some()
+        {
             return;
         }
         let image_check = task.image_check.clone();
         let Effective::Check(check) = health::effective(&assignment.health, image_check.as_ref()) else { return };
-        task.history = health::judge(check, &task.history, sample);
+        task.history = health::evaluate(check, &task.history, sample);
         let health = task.with_hooks(assignment, task.history.health);
         let message = match (sample.passed, task.history.health) {
-            (true, _) => task.words_of_hooks(assignment).to_owned(),
+            (true, _) => task.hooks_message(assignment).to_owned(),
             (false, Health::Unhealthy) => format!("{CHECK_FAILED}{}", sample.output),
             (false, _) => task.status.message.clone(),
         };
@@ -260,9 +268,9 @@ impl Memory {
         });
         let age_ms = task.started.map_or(0, |started| now.since_ms(started));
         let writes = assignment.container.written().is_some() || !task.status.volumes.is_empty();
-        let may_end = task.history.ever_passed || !writes && has_had_its_time(assignment, check, age_ms);
+        let may_end = task.history.ever_passed || !writes && is_past_start_deadline(assignment, check, age_ms);
         if task.history.health == Health::Unhealthy && assignment.restart != RestartPolicy::No && may_end {
-            task.condemned = Some(task.status.message.clone());
+            task.unhealthy_stop_reason = Some(task.status.message.clone());
         }
     }
 
@@ -283,7 +291,7 @@ impl Memory {
                     memory.begin(step, now);
                 }
             }
-            Action::Dismiss { container, .. } => self.strangers.entry(container.clone()).or_default().busy = true,
+            Action::CleanUpOrphan { container, .. } => self.orphans.entry(container.clone()).or_default().busy = true,
             Action::RemoveVolume { name } => self.volumes.entry(name.clone()).or_default().attempts.busy = true,
             Action::Report { task, status } => {
                 if let Some(memory) = self.tasks.get_mut(task) {
@@ -386,7 +394,7 @@ impl TaskMemory {
     }
 
     /// When the failure count resets, provided that the task stays ready.
-    pub fn lasts_at(&self) -> Option<Time> {
+    pub fn failures_reset_at(&self) -> Option<Time> {
         let waits = self.status.is_ready() && self.status.failures_in_a_row > 0;
         self.started.filter(|_| waits).map(|at| at.after_ms(RESTART_BACKOFF_RESET_MS))
     }
@@ -394,12 +402,12 @@ impl TaskMemory {
 
 /// Whether a container that was never healthy has used up its startup time and may be restarted. Not applied to one
 /// that writes to a volume: its initial import may take an hour and must not be interrupted.
-fn has_had_its_time(assignment: &Assignment, check: &HealthCheck, age_ms: u64) -> bool {
+fn is_past_start_deadline(assignment: &Assignment, check: &HealthCheck, age_ms: u64) -> bool {
     age_ms >= assignment.ready_within_ms.saturating_add(check.start_period_ms)
 }
 
 /// Whether the policy leaves a container stopped after `failures` consecutive failures; 0 means that it completed.
-fn is_left(policy: RestartPolicy, failures: u32) -> bool {
+fn stays_stopped(policy: RestartPolicy, failures: u32) -> bool {
     failures == 0 && policy != RestartPolicy::Always || !policy.starts_again(failures)
 }
 
@@ -408,7 +416,7 @@ fn is_zero(count: &u32) -> bool {
 }
 
 /// Converts a wall clock time to the agent's monotonic clock, capped at `now`.
-fn moment(at: Wall, now: Time, wall: Wall) -> Time {
+fn to_monotonic(at: Wall, now: Time, wall: Wall) -> Time {
     Time(now.0.saturating_sub(wall.0.saturating_sub(at.0)))
 }
 

@@ -38,7 +38,7 @@ impl TaskMemory {
     }
 
     /// The status message about the hooks; empty if they succeeded or there are none.
-    pub(super) fn words_of_hooks(&self, assignment: &Assignment) -> &str {
+    pub(super) fn hooks_message(&self, assignment: &Assignment) -> &str {
         match &self.post_start {
             _ if assignment.container.hooks.post_start.is_empty() => "",
             PostStart::Due => RUNNING,

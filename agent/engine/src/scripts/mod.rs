@@ -95,11 +95,11 @@ fn happen(world: &mut World, line: &str) -> Option<String> {
         ("list", []) => world.list(),
         ("ok", [t]) if t.starts_with('t') => world.succeed(task(t)),
         ("ok", [c]) => world.succeed_dismissal(c),
-        ("refuse", [t]) => world.fail(task(t), Trouble::Refused("port is taken".into())),
-        ("fetch-fails", [t]) => world.fail(task(t), Trouble::Fetch("no such image".into())),
+        ("refuse", [t]) => world.fail(task(t), StepFailure::Refused("port is taken".into())),
+        ("fetch-fails", [t]) => world.fail(task(t), StepFailure::Fetch("no such image".into())),
         ("hook-fails", [t]) => world.fail_hook(task(t)),
         ("give-up", [t]) => world.give_up(task(t)),
-        ("silence", [t]) => world.fail(task(t), Trouble::Unknown("no answer".into())),
+        ("silence", [t]) => world.fail(task(t), StepFailure::Unknown("no answer".into())),
         ("exit", [c, code]) => world.end(c, code.parse().unwrap()),
         ("stopped-by-hand", [c]) => world.end_as_asked(c),
         ("look", [t]) => world.look(task(t)),
@@ -122,7 +122,7 @@ fn happen(world: &mut World, line: &str) -> Option<String> {
             world.engine.remove(*c);
         }
         ("hint", [t, c]) => {
-            world.memory.suspect(task(t), c);
+            world.memory.note_die_event(task(t), c);
         }
         ("pass", [t]) => world.sample(task(t), true),
         ("fail", [t]) => world.sample(task(t), false),
@@ -149,7 +149,7 @@ fn shown(action: &Action) -> String {
     match action {
         Action::Report { task, status } => format!("{task} says {}", brief(status)),
         Action::Cancel { task } => format!("{task} cancel"),
-        Action::Dismiss { container, step } => format!("stranger {container}: {}", step_shown(step)),
+        Action::CleanUpOrphan { container, step } => format!("stranger {container}: {}", step_shown(step)),
         Action::Task { task, step } => format!("{task} {}", step_shown(step)),
         Action::RemoveVolume { name } => format!("remove volume {name}"),
     }

@@ -1,4 +1,4 @@
-//! Volumes without a name: a slot's next container gets the same ones, and never writes to them beside the last.
+//! Anonymous volumes: a slot's next container gets the same ones, and never writes to them beside the last.
 
 use super::check_script;
 

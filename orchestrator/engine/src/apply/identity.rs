@@ -14,9 +14,9 @@ use crate::state::PRESENT_WALL;
 use crate::state::State;
 
 /// How long an expired token stays listed.
-const OVER_KEPT_MS: u64 = 24 * 3_600_000;
+const EXPIRED_TOKEN_KEPT_MS: u64 = 24 * 3_600_000;
 
-pub(super) fn found(state: &mut State, authority: &Authority) -> Outcome {
+pub(super) fn create_authority(state: &mut State, authority: &Authority) -> Outcome {
     if state.authority.is_some() {
         return Outcome::Rejected(Rejection::AuthorityFounded);
     }
@@ -32,8 +32,12 @@ pub(super) fn put_token(state: &mut State, token: &Token) -> Outcome {
         Token { made: now, expires: Wall(now.0.saturating_add(life_ms)), ..token.clone() }
     });
     let token = dated.as_ref().unwrap_or(token);
-    let over: Vec<u64> =
-        state.tokens.values().filter(|t| now.0 >= t.expires.0.saturating_add(OVER_KEPT_MS)).map(|t| t.id).collect();
+    let over: Vec<u64> = state
+        .tokens
+        .values()
+        .filter(|t| now.0 >= t.expires.0.saturating_add(EXPIRED_TOKEN_KEPT_MS))
+        .map(|t| t.id)
+        .collect();
     for id in over {
         state.tokens.remove(&id);
     }
@@ -66,7 +70,7 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
     if known.is_some_and(|k| k.key == key && k.token == id) && state.wall < token.expires {
         return Ok(subject);
     }
-    token.standing(state.wall).map_err(|why| over(&token, why))?;
+    token.check_usable(state.wall).map_err(|why| token_unusable(&token, why))?;
     // A `Node` grant was issued over a server's unix socket, so the agent is trusted to be that node.
     let is_vouched_for = matches!(token.grant, Grant::Node(_));
     match known {
@@ -99,7 +103,7 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
     state.tokens.insert(id, Arc::new(Token { used: token.used + 1, ..(*token).clone() }));
     state.identities.insert(subject.clone(), Arc::new(identity));
     if let Enrolling::Agent(node) = who {
-        state.pardoned.remove(&node);
+        state.revoked_nodes.remove(&node);
         state.removed_nodes.retain(|removed| *removed != node);
     }
     state.record(subject.to_string(), "enrolled", format!("{subject} joined by token {id:016x}"));
@@ -109,7 +113,7 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
 /// Whether an operator revoked this node, allowing a new key. Otherwise a token cannot claim the id of an existing
 /// node, even one that joined over a unix socket and has no identity.
 fn was_revoked(state: &State, who: Enrolling) -> bool {
-    matches!(who, Enrolling::Agent(node) if state.pardoned.contains(&node))
+    matches!(who, Enrolling::Agent(node) if state.revoked_nodes.contains(&node))
 }
 
 fn subject(token: &Token, who: Enrolling) -> Result<Subject, Rejection> {
@@ -133,7 +137,7 @@ fn numbered(name: &OperatorName, token: &Token) -> OperatorName {
     text.parse().unwrap_or_else(|_| name.clone())
 }
 
-fn over(token: &Token, why: TokenState) -> Rejection {
+fn token_unusable(token: &Token, why: TokenState) -> Rejection {
     let why = match why {
         TokenState::Expired => "has expired".to_owned(),
         _ => format!("was used {} of {} times", token.used, token.uses),
@@ -163,7 +167,7 @@ pub(super) fn revoke(state: &mut State, subject: &Subject) -> Outcome {
     match subject {
         // A node that joined over a unix socket has no identity, but revoking it still allows it to enrol.
         Subject::Agent(node) if known.is_some() || state.nodes.contains_key(node) => {
-            state.pardoned.insert(*node);
+            state.revoked_nodes.insert(*node);
         }
         _ if known.is_none() => return Outcome::Rejected(Rejection::NoIdentity(subject.clone())),
         _ => {}

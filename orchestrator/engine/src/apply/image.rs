@@ -18,7 +18,7 @@ pub(super) fn keep(state: &State, present: Option<&Project>, spec: &mut ProjectS
         let is_same = known.image == service.container.image && known.platform == service.container.platform;
         if is_same && !service.container.has_fixed_image() && known.has_fixed_image() {
             let (id, digest) = (known.image_id.clone(), known.image_digest.clone());
-            fix(&mut service.container, &id, &digest);
+            pin(&mut service.container, &id, &digest);
         }
     }
 }
@@ -33,13 +33,13 @@ pub(super) fn settle(state: &mut State, task: TaskId, id: &str, digest: &str) ->
     // Prefer the digest, which other nodes can pull.
     let id = if digest.is_empty() { id } else { "" };
     let mut settled = (*service).clone();
-    fix(&mut Arc::make_mut(&mut settled.spec).container, id, digest);
+    pin(&mut Arc::make_mut(&mut settled.spec).container, id, digest);
     settled.modified = state.revision;
     state.services.insert(service.key.clone(), Arc::new(settled));
     let same: Vec<_> = state.tasks_of(&service.key).filter(|t| t.generation == task.generation).cloned().collect();
     for one in same {
         let mut one = (*one).clone();
-        fix(&mut one.container, id, digest);
+        pin(&mut one.container, id, digest);
         one.modified = state.revision;
         state.tasks.insert(one.id, Arc::new(one));
     }
@@ -48,14 +48,14 @@ pub(super) fn settle(state: &mut State, task: TaskId, id: &str, digest: &str) ->
         if let Some(wanted) =
             project.releases.last_mut().and_then(|r| Arc::make_mut(&mut r.spec).services.get_mut(&service.key.service))
         {
-            fix(&mut wanted.container, id, digest);
+            pin(&mut wanted.container, id, digest);
             state.projects.insert(service.key.project.clone(), Arc::new(project));
         }
     }
     done(state, true)
 }
 
-fn fix(container: &mut Arc<ContainerSpec>, id: &str, digest: &str) {
+fn pin(container: &mut Arc<ContainerSpec>, id: &str, digest: &str) {
     let container = Arc::make_mut(container);
     id.clone_into(&mut container.image_id);
     digest.clone_into(&mut container.image_digest);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::refusal;
-use super::release::{Made, put_whole};
+use super::release::{NewRelease, admit_and_put};
 use crate::model::{Lifecycle, LifecycleAction, Origin};
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::state::State;
@@ -29,18 +29,23 @@ pub(super) fn change(state: &mut State, name: &ProjectName, services: &Names, ac
     let unchanged = Outcome::Project { revision, release, changed: false, services: Vec::new(), notices: Vec::new() };
     match action {
         LifecycleAction::Stop => switch(state, name, &named, Lifecycle::Stopped, unchanged),
-        LifecycleAction::Start => start_too(state, name, named, unchanged),
+        LifecycleAction::Start => start_with_dependencies(state, name, named, unchanged),
         LifecycleAction::Restart => {
             let origin = Origin::Restarted { services: named.iter().cloned().collect() };
-            let made = Made { spec: (**project.spec()).clone(), origin, notices: Vec::new() };
-            let outcome = put_whole(state, Some(&project), made);
-            start_too(state, name, named, outcome)
+            let made = NewRelease { spec: (**project.spec()).clone(), origin, notices: Vec::new() };
+            let outcome = admit_and_put(state, Some(&project), made);
+            start_with_dependencies(state, name, named, outcome)
         }
     }
 }
 
 /// Starts the stopped ones among `names` and their dependencies, unless `outcome` is a refusal, and adds them to it.
-pub(super) fn start_too(state: &mut State, project: &ProjectName, mut names: Names, outcome: Outcome) -> Outcome {
+pub(super) fn start_with_dependencies(
+    state: &mut State,
+    project: &ProjectName,
+    mut names: Names,
+    outcome: Outcome,
+) -> Outcome {
     let mut left: Vec<ServiceName> = names.iter().cloned().collect();
     while let Some(name) = left.pop() {
         let needed = state.service(&key(project, &name)).into_iter().flat_map(|s| s.spec.depends_on.keys());

@@ -122,7 +122,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::SettleImage { task, id, digest } => image::settle(state, *task, id, digest),
         Command::ReportConditions { node, conditions } => conditions::report(state, *node, conditions),
         Command::ApplyPlan { plan } => plan::apply_plan(state, plan),
-        Command::FoundAuthority { authority } => identity::found(state, authority),
+        Command::FoundAuthority { authority } => identity::create_authority(state, authority),
         Command::PutToken { token } => identity::put_token(state, token),
         Command::RevokeToken { id } => identity::revoke_token(state, *id),
         Command::Enrol { token, hash, who, key } => identity::enrol(state, *token, hash, *who, key),

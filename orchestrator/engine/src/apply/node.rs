@@ -107,7 +107,7 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         state.record(format!("{}/{}", key.project, key.name), "volume-lost", message);
     }
     state.identities.remove(&Subject::Agent(id));
-    state.pardoned.remove(&id);
+    state.revoked_nodes.remove(&id);
     state.nodes.remove(&id);
     if state.removed_nodes.len() >= REMOVED_NODES_KEPT {
         state.removed_nodes.pop_front();

@@ -70,7 +70,7 @@ fn make(state: &mut State, planned: &Planned) -> Result<(), Refused> {
         Change::RemoveVolume { volume } => remove_volume(state, volume),
         Change::ForgetVolume { volume } => forget_volume(state, volume, reason),
         Change::ForgetBlob { digest } => state.blobs.remove(digest).map(drop).ok_or("it is gone already"),
-        Change::JudgeStranger { node, container, verdict } => judge(state, *node, container, *verdict, reason),
+        Change::DecideOrphan { node, container, verdict } => decide_orphan(state, *node, container, *verdict, reason),
     }
 }
 
@@ -94,7 +94,7 @@ fn create_task(
     if service.is_global() && slot_of(&host) != slot {
         return Err("the slot is another node's");
     }
-    if state.data_home(&service, slot).is_some_and(|home| home != node) {
+    if state.volume_node(&service, slot).is_some_and(|required_node| required_node != node) {
         return Err("its data are on another node");
     }
     let filled = state.tasks_in(key, slot).any(|t| t.node == node && t.is_wanted() && t.spec_hash == service.spec_hash);
@@ -109,7 +109,7 @@ fn create_task(
         return Err("the node cannot hold it any more");
     }
     let (address, last_host) = free_address(state, &host).ok_or("the node's subnet has no free address")?;
-    state.resting.remove(&address);
+    state.address_cooldowns.remove(&address);
     let subject = format!("{key}.{slot}");
     let text = format!("on {}: {}", host.info.hostname, reason.in_words(state));
     drop(host);
@@ -285,7 +285,7 @@ fn forget_volume(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<
     Ok(())
 }
 
-fn judge(
+fn decide_orphan(
     state: &mut State,
     id: NodeId,
     container: &str,

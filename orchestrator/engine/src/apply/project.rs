@@ -5,7 +5,7 @@ use proto::limits::REPLICAS_MAX;
 use proto::spec::ProjectSpec;
 use std::sync::Arc;
 
-use super::release::{Made, mark_removing, next_release, present, put_release, put_services, put_whole};
+use super::release::{NewRelease, admit_and_put, mark_removing, next_release, present, put_release, put_services};
 use super::{done, image, lifecycle, refusal};
 use crate::admission;
 use crate::model::service::volumes_used;
@@ -29,8 +29,8 @@ pub(super) fn put(state: &mut State, spec: &ProjectSpec, expected: Option<u64>, 
     let (mut spec, notices) = with_kept_services(present.as_deref(), spec, prune);
     image::keep(state, present.as_deref(), &mut spec);
     let name = spec.name.clone();
-    let outcome = put_whole(state, present.as_deref(), Made { spec, origin: Origin::Applied, notices });
-    lifecycle::start_too(state, &name, stopped, outcome)
+    let outcome = admit_and_put(state, present.as_deref(), NewRelease { spec, origin: Origin::Applied, notices });
+    lifecycle::start_with_dependencies(state, &name, stopped, outcome)
 }
 
 fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u64>) -> Option<Rejection> {

@@ -16,15 +16,15 @@ use crate::state::State;
 use crate::state::versions::{HOST_PATHS, RESERVATIONS};
 
 /// The inputs for a new release.
-pub(super) struct Made {
+pub(super) struct NewRelease {
     pub(super) spec: ProjectSpec,
     pub(super) origin: Origin,
     pub(super) notices: Vec<String>,
 }
 
 /// Validates a complete spec and stores it as a new release, unless it equals the current one.
-pub(super) fn put_whole(state: &mut State, present: Option<&Project>, made: Made) -> Outcome {
-    let Made { spec, origin, mut notices } = made;
+pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: NewRelease) -> Outcome {
+    let NewRelease { spec, origin, mut notices } = made;
     let problems = admission::admit(state, &spec);
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));

@@ -4,7 +4,7 @@ use proto::id::{ServiceKey, ServiceName, Slot, TaskId};
 use proto::task_state::TaskStatus;
 use std::sync::Arc;
 
-use super::release::{self, Made};
+use super::release::{self, NewRelease};
 use super::rollout_start::{fresh, note_outcome};
 use super::{Refused, done, refusal};
 use crate::command::Steer;
@@ -51,7 +51,7 @@ fn log_of(task: &Task) -> Vec<String> {
 }
 
 /// Adds a task's last log lines to its recorded failure; agents report them after the exit itself.
-pub(super) fn log_came(state: &mut State, task: &Task, status: &TaskStatus) {
+pub(super) fn add_late_log(state: &mut State, task: &Task, status: &TaskStatus) {
     if status.last_log.is_empty() {
         return;
     }
@@ -97,13 +97,13 @@ pub(super) fn slot_placed(state: &mut State, key: &ServiceKey, slot: Slot) {
 }
 
 pub(super) fn pause(state: &mut State, key: &ServiceKey, reason: &Reason) -> Result<(), Refused> {
-    let cause = failure_words(state, key).ok_or("nothing is being rolled out")?.0;
+    let cause = describe_failure(state, key).ok_or("nothing is being rolled out")?.0;
     state.record(key.to_string(), "rollout-paused", format!("{cause} ({reason})"));
     edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause }).map(drop)
 }
 
 pub(super) fn fail(state: &mut State, key: &ServiceKey, reason: &Reason) -> Result<(), Refused> {
-    let cause = failure_words(state, key).ok_or("nothing is being rolled out")?.0;
+    let cause = describe_failure(state, key).ok_or("nothing is being rolled out")?.0;
     let wall = state.wall;
     state.record(key.to_string(), "rollout-failed", format!("{cause} ({reason})"));
     let service = edit(state, key, |rollout| {
@@ -116,7 +116,7 @@ pub(super) fn fail(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resu
 }
 
 /// The rollout's first failure: a summary such as `web.1: exit code 1`, the last log lines, and the task.
-fn failure_words(state: &State, key: &ServiceKey) -> Option<(String, Vec<String>, Option<TaskId>)> {
+fn describe_failure(state: &State, key: &ServiceKey) -> Option<(String, Vec<String>, Option<TaskId>)> {
     let rollout = state.services.get(key)?.rollout.as_ref()?;
     let Some((slot, failure)) = rollout.first_failure() else { return Some((String::new(), Vec::new(), None)) };
     let more = match rollout.failed.len() {
@@ -164,7 +164,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
     let rollout = failed.rollout.as_ref().filter(|r| r.back.is_none()).ok_or("it is rolling back already")?;
     let to = rollout.from.as_ref().map(|f| f.release).ok_or("there is nothing to go back to")?;
-    let (cause, log, task) = failure_words(state, key).ok_or("nothing is being rolled out")?;
+    let (cause, log, task) = describe_failure(state, key).ok_or("nothing is being rolled out")?;
     let back = Arc::new(Back { of: rollout.release, to, cause: cause.clone(), log, task });
     let (spec, changed) = restored(state, &project, rollout.release);
     if let Some(problem) = crate::admission::admit(state, &spec).first() {
@@ -239,7 +239,7 @@ pub(super) fn steer(state: &mut State, key: &ServiceKey, how: Steer) -> Outcome 
     }
     match how {
         Steer::Undo { to } => undo(state, &project, &service, to),
-        Steer::Pause => pause_by_hand(state, &service),
+        Steer::Pause => pause_by_operator(state, &service),
         Steer::Resume => resume(state, &service),
     }
 }
@@ -248,7 +248,7 @@ fn refused(key: &ServiceKey, problem: impl Into<String>) -> Outcome {
     Outcome::Rejected(Rejection::NoRollout { service: key.clone(), problem: problem.into() })
 }
 
-fn pause_by_hand(state: &mut State, service: &Service) -> Outcome {
+fn pause_by_operator(state: &mut State, service: &Service) -> Outcome {
     let key = &service.key;
     match service.rollout.as_ref().map(|r| &r.state) {
         Some(RolloutState::Running) => {}
@@ -302,7 +302,7 @@ fn undo(state: &mut State, project: &Project, service: &Service, to: Option<u64>
     spec.networks.extend(before.networks.iter().cloned());
     spec.services.insert(name.clone(), before.clone());
     let origin = Origin::Undone { service: name.clone(), to: number };
-    release::put_whole(state, Some(project), Made { spec, origin, notices: Vec::new() })
+    release::admit_and_put(state, Some(project), NewRelease { spec, origin, notices: Vec::new() })
 }
 
 /// The release to go back to, with its spec.

@@ -46,7 +46,7 @@ pub(super) fn use_new(state: &mut State, to: &str, digest_key: &Content) -> Outc
     if digest_key.key_id() != Some(to) || state.servers.is_empty() {
         return wrong();
     }
-    if let Some(server) = state.lacking(to).next() {
+    if let Some(server) = state.servers_without_key(to).next() {
         return Outcome::Rejected(Rejection::KeyNotSpread(server));
     }
     let sealing = Arc::make_mut(&mut state.sealing);

@@ -11,7 +11,7 @@ use crate::model::{Setback, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::state::State;
 use crate::state::versions::{KILLS, SLOW_STARTS};
-use crate::words::{exit_words, span};
+use crate::words::{describe_exit, span};
 
 /// Consecutive failures to prepare or start before a task counts as failed; a single one may be a registry glitch.
 const PREPARES_TRIED: u32 = 3;
@@ -28,11 +28,11 @@ pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskSt
         // An agent that lost its local state counts from zero again, so never lower the count.
         let restarts = status.restarts.max(known.status.restarts);
         let status = TaskStatus { restarts, ..status.clone() };
-        tell(state, &known, &status);
+        record_event(state, &known, &status);
         if state.version >= KILLS {
-            tell_killed(state, &known, &status);
+            record_kill_event(state, &known, &status);
         }
-        rollout::log_came(state, &known, &status);
+        rollout::add_late_log(state, &known, &status);
         put_volumes(state, &known, &status);
         if status.phase == Phase::Stopped && known.desired == Desired::Stop {
             state.remove_task(*id);
@@ -41,7 +41,7 @@ pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskSt
         let mut task = (*known).clone();
         task.was_ready |= status.is_ready();
         task.status = status;
-        date(state, &mut task, &known.status);
+        update_timestamps(state, &mut task, &known.status);
         task.modified = state.revision;
         state.tasks.insert(*id, Arc::new(task));
     }
@@ -61,7 +61,7 @@ fn put_volumes(state: &mut State, task: &Task, status: &TaskStatus) {
 }
 
 /// Updates the task's `ready_since`, `phase_since` and last failure after a status change.
-fn date(state: &State, task: &mut Task, before: &TaskStatus) {
+fn update_timestamps(state: &State, task: &mut Task, before: &TaskStatus) {
     let status = &task.status;
     let goes_on = status.incarnation == before.incarnation || is_same_process(before, status);
     task.ready_since = match (status.is_ready(), task.ready_since) {
@@ -73,9 +73,9 @@ fn date(state: &State, task: &mut Task, before: &TaskStatus) {
         task.phase_since = state.clock;
     }
     // Failures reported while a node is marked down are blamed on the outage, not on the task.
-    let is_heard = state.node(task.node).is_some_and(|n| n.is_up());
+    let is_on_live_node = state.node(task.node).is_some_and(|n| n.is_up());
     let may_be_slow = !task.was_ready && status.cause() != Cause::PostStart && state.version >= SLOW_STARTS;
-    if let Some(cause) = setback(before, task, may_be_slow).filter(|_| is_heard && task.is_wanted()) {
+    if let Some(cause) = setback(before, task, may_be_slow).filter(|_| is_on_live_node && task.is_wanted()) {
         let (incarnation, log) = (status.incarnation, status.last_log.clone());
         task.setback = Some(Arc::new(Setback { revision: state.revision, incarnation, cause, log }));
     } else if let Some(known) = task.setback.as_ref().filter(|s| s.log.is_empty() && !status.last_log.is_empty()) {
@@ -94,7 +94,7 @@ fn setback(before: &TaskStatus, task: &Task, may_be_slow: bool) -> Option<String
     let status = &task.status;
     let moved = (before.incarnation, before.phase) != (status.incarnation, status.phase);
     match status.phase {
-        Phase::Exited if moved && !task.is_complete() => Some(exit_words(status)),
+        Phase::Exited if moved && !task.is_complete() => Some(describe_exit(status)),
         Phase::Failed if status.failures_in_a_row >= PREPARES_TRIED => Some(status.message.clone()),
         Phase::Running if !may_be_slow && status.health == Health::Unhealthy && before.health != Health::Unhealthy => {
             Some(status.unhealthy_words())
@@ -106,7 +106,7 @@ fn setback(before: &TaskStatus, task: &Task, may_be_slow: bool) -> Option<String
     }
 }
 
-fn tell(state: &mut State, task: &Task, status: &TaskStatus) {
+fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
     let before = &task.status;
     let moved = (before.incarnation, before.phase) != (status.incarnation, status.phase);
     let subject = format!("{}.{}", task.service, task.slot);
@@ -121,7 +121,7 @@ fn tell(state: &mut State, task: &Task, status: &TaskStatus) {
                 ("task-restarted", format!("start {} on its node", status.restarts_told() + 1))
             }
             Phase::Running => ("task-running", String::new()),
-            Phase::Exited => ("task-exited", exit_words(status)),
+            Phase::Exited => ("task-exited", describe_exit(status)),
             Phase::Failed => ("task-failed", status.message.clone()),
             Phase::Stopped => ("task-stopped", String::new()),
             Phase::Pending | Phase::Preparing | Phase::Prepared | Phase::Starting => return,
@@ -140,7 +140,7 @@ fn tell(state: &mut State, task: &Task, status: &TaskStatus) {
 const KILLED: i32 = 137;
 
 /// Records an event with advice when a stopping task had to be killed after its grace period.
-fn tell_killed(state: &mut State, task: &Task, status: &TaskStatus) {
+fn record_kill_event(state: &mut State, task: &Task, status: &TaskStatus) {
     let is_news = status.exit_code == Some(KILLED) && task.status.exit_code != Some(KILLED);
     let asks = task.container.stop_signal.as_deref().unwrap_or("SIGTERM");
     if task.desired != Desired::Stop || !is_news || status.oom_killed || asks.ends_with("KILL") || asks == "9" {

@@ -97,8 +97,9 @@ fn reuse(state: &mut State, key: &VolumeKey) {
 pub(super) fn follow_task(state: &mut State, service: &Service, slot: Slot, node: NodeId) {
     let named = service.volumes.keys().flat_map(|name| state.volumes_named(&service.key.project, name));
     let all = named.chain(state.volumes_of_slot(&service.key, slot)).filter(|v| !v.external);
-    let changes =
-        |v: &&Arc<Volume>| if v.key.node == node { v.abandoned } else { !v.abandoned && !state.ties(v, &service.spec) };
+    let changes = |v: &&Arc<Volume>| {
+        if v.key.node == node { v.abandoned } else { !v.abandoned && !state.pins_tasks(v, &service.spec) }
+    };
     for key in all.filter(changes).map(|v| v.key.clone()).collect::<Vec<_>>() {
         if key.node == node {
             reuse(state, &key);

@@ -46,8 +46,8 @@ fn destination(
 ) -> Result<(Option<NodeId>, String), String> {
     let mut others = state.tasks_in(&task.service, task.slot).filter(|t| t.node != task.node);
     if let Some(next) = others.find(|t| t.is_wanted() && state.is_node_up(t.node)) {
-        let judged = super::task(state, next);
-        let note = format!("its replacement is {}: {}", judged.state, judged.reason);
+        let summary = super::task(state, next);
+        let note = format!("its replacement is {}: {}", summary.state, summary.reason);
         return Ok((Some(next.node), note.trim_end_matches(": ").to_owned()));
     }
     if let Some(why) = obstacle(state, service, task) {

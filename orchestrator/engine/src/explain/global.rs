@@ -6,18 +6,18 @@ use proto::id::Slot;
 use proto::states::TaskState;
 
 use super::unplaced::NoNode;
-use super::{Explanation, task as judge_task};
+use super::{Explanation, task as summarize_task};
 use crate::model::{Node, Service};
 use crate::placement::{FreeCapacity, filter};
 use crate::slot_set::{SlotSet, slot_of};
 use crate::state::State;
 
 /// Maximum nodes listed individually; the rest are only counted.
-const NODES_TOLD: usize = 20;
+const NODES_LISTED_MAX: usize = 20;
 
 /// Explains why no node is eligible for the service.
 pub(super) fn nowhere(state: &State, service: &Service) -> String {
-    NoNode::judge(state, service, None).in_a_line()
+    NoNode::of(state, service, None).one_line()
 }
 
 /// The nodes without a ready task of the service: counts for each filter, then one line for each node.
@@ -25,11 +25,13 @@ pub(super) fn node_by_node(state: &State, service: &Service) -> Vec<String> {
     let told: Vec<(&Node, String)> =
         state.nodes().filter_map(|node| Some((&**node, on(state, service, node)?))).collect();
     let is_empty = |node: &Node| !has_task(state, service, node);
-    let mut lines = NoNode::judge_those(state, service, is_empty).by_filter();
+    let mut lines = NoNode::among(state, service, is_empty).by_filter();
     let width = told.iter().map(|(node, _)| node.info.hostname.len()).max().unwrap_or(0);
-    lines.extend(told.iter().take(NODES_TOLD).map(|(node, words)| format!("{:width$}  {words}", node.info.hostname)));
-    if told.len() > NODES_TOLD {
-        lines.push(format!("and {} nodes more", told.len() - NODES_TOLD));
+    lines.extend(
+        told.iter().take(NODES_LISTED_MAX).map(|(node, words)| format!("{:width$}  {words}", node.info.hostname)),
+    );
+    if told.len() > NODES_LISTED_MAX {
+        lines.push(format!("and {} nodes more", told.len() - NODES_LISTED_MAX));
     }
     lines
 }
@@ -48,14 +50,14 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
     let slot = slot_of(node);
     let here = state.tasks_in(&service.key, slot).filter(|t| t.node == node.info.id);
     if let Some(task) = here.max_by_key(|t| (t.is_wanted(), t.spec_hash == service.spec_hash, t.id)) {
-        let judged = judge_task(state, task);
-        return match (judged.state, judged.reason.as_str()) {
+        let summary = summarize_task(state, task);
+        return match (summary.state, summary.reason.as_str()) {
             (TaskState::Ready | TaskState::Complete, _) => None,
             (word, "") => Some(format!("slot {slot} is {word}")),
             (word, reason) => Some(format!("slot {slot} is {word}: {reason}")),
         };
     }
-    if let Err(refusal) = filter::may_hold(&service.spec, node) {
+    if let Err(refusal) = filter::check_eligible(&service.spec, node) {
         return Some(format!("no task wanted: {refusal}"));
     }
     if node.draining {
@@ -65,7 +67,7 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
         return Some("no task wanted: the node is lost".to_owned());
     }
     Some(
-        match filter::judge(
+        match filter::check_node(
             state,
             &FreeCapacity::of(state),
             &filter::TaskRequirements::on(state, service, node.info.id),
@@ -81,7 +83,7 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
 }
 
 /// The answer of `ctl why` for a slot that should have no task; `None` if it should have one.
-pub(super) fn not_asked_for(state: &State, service: &Service, set: &SlotSet, slot: Slot) -> Option<Explanation> {
+pub(super) fn of_surplus_slot(state: &State, service: &Service, set: &SlotSet, slot: Slot) -> Option<Explanation> {
     if set.contains(slot) {
         return None;
     }
@@ -95,7 +97,7 @@ pub(super) fn not_asked_for(state: &State, service: &Service, set: &SlotSet, slo
         });
     };
     let host = &node.info.hostname;
-    let (cause, next) = match filter::may_hold(&service.spec, node) {
+    let (cause, next) = match filter::check_eligible(&service.spec, node) {
         Err(refusal) => (format!("{host} is not eligible: {refusal}"), "it gets a task as soon as that changes"),
         Ok(()) if node.draining => (format!("{host} is drained"), "it gets a task after `ctl node activate`"),
         Ok(()) => (format!("{host} is lost"), "it gets a task as soon as its node is back"),
@@ -104,14 +106,14 @@ pub(super) fn not_asked_for(state: &State, service: &Service, set: &SlotSet, slo
 }
 
 /// The answer of `ctl why` for slots whose node cannot hold them; `None` when it could now.
-pub(super) fn without_room(state: &State, service: &Service, slots: &[Slot]) -> Option<Explanation> {
-    let ledger = FreeCapacity::of(state);
+pub(super) fn without_capacity(state: &State, service: &Service, slots: &[Slot]) -> Option<Explanation> {
+    let free_capacity = FreeCapacity::of(state);
     let refused: Vec<(&Node, filter::Refusal)> = state
         .nodes()
         .filter(|n| slots.contains(&slot_of(n)))
         .filter_map(|node| {
             let wanted = filter::TaskRequirements::on(state, service, node.info.id);
-            Some((&**node, filter::judge(state, &ledger, &wanted, node).err()?))
+            Some((&**node, filter::check_node(state, &free_capacity, &wanted, node).err()?))
         })
         .collect();
     let (first, why) = refused.first()?;

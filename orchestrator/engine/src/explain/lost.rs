@@ -2,7 +2,7 @@
 
 use proto::id::NodeId;
 
-use super::if_gone;
+use super::removal_hint;
 use crate::failover::{self, BRAKE_MS, Hold};
 use crate::model::{Node, Service, Task};
 use crate::state::State;
@@ -20,8 +20,8 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
     }
     let rest = match state.service(&task.service) {
         _ if task.fenced_off => "; it was killed when its lease expired".to_owned(),
-        _ if !task.is_wanted() => format!("; stops when it returns; {}", if_gone(&host)),
-        Some(service) if state.is_bound(service, task) => format!("; {}", if_gone(&host)),
+        _ if !task.is_wanted() => format!("; stops when it returns; {}", removal_hint(&host)),
+        Some(service) if state.is_bound(service, task) => format!("; {}", removal_hint(&host)),
         Some(service) => held(state, service, task).map(|why| format!("; {why}")).unwrap_or_default(),
         None => String::new(),
     };
@@ -37,7 +37,9 @@ pub(super) fn until_adopted(state: &State, node: NodeId) -> Option<String> {
 /// What the replacement of a lost task waits for, if anything.
 pub(super) fn held(state: &State, service: &Service, task: &Task) -> Option<String> {
     Some(match failover::hold(state, service, task, state.clock()).filter(|_| !service.is_global())? {
-        Hold::Return => format!("it waits for its node (`on_lost: wait`); {}", if_gone(&state.node_name(task.node))),
+        Hold::Return => {
+            format!("it waits for its node (`on_lost: wait`); {}", removal_hint(&state.node_name(task.node)))
+        }
         Hold::Brake => brake(),
         Hold::Fence => format!("it is replaced when its lease of {} has expired", span(task.lease_ms?)),
         Hold::Until(_) => {

@@ -15,7 +15,7 @@ use super::model::{Node, Service, Task};
 use super::placement::{self, FreeCapacity};
 use super::slot_set::SlotSet;
 use super::state::State;
-use super::words::{exit_words, span};
+use super::words::{describe_exit, span};
 
 pub mod drain;
 mod global;
@@ -31,9 +31,9 @@ mod why;
 pub use unplaced::{FilterCount, NoNode};
 pub use why::why;
 
-/// A one-word status and the reason for it.
+/// The status of an object in one word, and the reason for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Judgement<S> {
+pub struct Summary<S> {
     pub state: S,
     /// One line; empty when all is well.
     pub reason: String,
@@ -51,54 +51,58 @@ pub struct Explanation {
 }
 
 /// The `next` line when everything is in its desired state.
-const AS_ASKED: &str = "nothing; it is in the desired state";
+const NOTHING_TO_DO: &str = "nothing; it is in the desired state";
 
-fn word<S>(state: S, reason: impl Into<String>) -> Judgement<S> {
-    Judgement { state, reason: reason.into() }
+impl<S> Summary<S> {
+    fn new(state: S, reason: impl Into<String>) -> Summary<S> {
+        Summary { state, reason: reason.into() }
+    }
 }
 
 /// The hint for giving up on a lost node.
-fn if_gone(host: &str) -> String {
+fn removal_hint(host: &str) -> String {
     format!("if it does not come back: `ctl node remove {host}`")
 }
 
 /// A task's status and reason.
-pub fn task(state: &State, task: &Task) -> Judgement<TaskState> {
+pub fn task(state: &State, task: &Task) -> Summary<TaskState> {
     let status = &task.status;
     if !state.is_node_up(task.node) || task.fenced_off {
-        return word(TaskState::Lost, lost::reason(state, task));
+        return Summary::new(TaskState::Lost, lost::reason(state, task));
     }
     if status.cause() == Cause::StillRegistered {
-        return word(TaskState::Stopping, status.message.clone());
+        return Summary::new(TaskState::Stopping, status.message.clone());
     }
     if task.desired == Desired::Stop {
-        return word(TaskState::Stopping, format!("{} is stopping it", state.node_name(task.node)));
+        return Summary::new(TaskState::Stopping, format!("{} is stopping it", state.node_name(task.node)));
     }
     match status.phase {
-        Phase::Pending => word(TaskState::Pending, pending_reason(state, task)),
-        Phase::Preparing => word(TaskState::Preparing, preparing_reason(status)),
-        Phase::Prepared => word(TaskState::Prepared, "its image is pulled; it starts once the old task has stopped"),
-        Phase::Starting if task.lease_ms.is_some() => {
-            word(TaskState::Starting, "it starts once it has its lease: no earlier task of its slot may still run")
+        Phase::Pending => Summary::new(TaskState::Pending, pending_reason(state, task)),
+        Phase::Preparing => Summary::new(TaskState::Preparing, preparing_reason(status)),
+        Phase::Prepared => {
+            Summary::new(TaskState::Prepared, "its image is pulled; it starts once the old task has stopped")
         }
-        Phase::Starting => word(TaskState::Starting, "its process is being started"),
+        Phase::Starting if task.lease_ms.is_some() => Summary::new(
+            TaskState::Starting,
+            "it starts once it has its lease: no earlier task of its slot may still run",
+        ),
+        Phase::Starting => Summary::new(TaskState::Starting, "its process is being started"),
         Phase::Running if status.is_ready() => {
-            word(TaskState::Ready, state.node(task.node).and_then(|n| lost::warning(n)).unwrap_or_default())
+            Summary::new(TaskState::Ready, state.node(task.node).and_then(|n| lost::warning(n)).unwrap_or_default())
         }
         Phase::Running => running(status),
-        Phase::Exited if task.is_complete() => word(TaskState::Complete, ""),
+        Phase::Exited if task.is_complete() => Summary::new(TaskState::Complete, ""),
         Phase::Exited | Phase::Failed if status.retry_at.is_some() => {
-            word(TaskState::BackingOff, failure_words(status))
+            Summary::new(TaskState::BackingOff, describe_failure(status))
         }
-        Phase::Exited | Phase::Failed => word(TaskState::Failed, failure_words(status)),
-        Phase::Stopped => word(TaskState::Stopping, "stopped; waiting to be removed"),
+        Phase::Exited | Phase::Failed => Summary::new(TaskState::Failed, describe_failure(status)),
+        Phase::Stopped => Summary::new(TaskState::Stopping, "stopped; waiting to be removed"),
     }
 }
 
 fn pending_reason(state: &State, task: &Task) -> String {
-    let mut strangers = state.node(task.node).into_iter().flat_map(|node| &node.conditions.strangers);
-    if let Some(other) =
-        strangers.find(|s| s.running && s.service == task.service && task.container.written().is_some())
+    let mut orphans = state.node(task.node).into_iter().flat_map(|node| &node.conditions.strangers);
+    if let Some(other) = orphans.find(|s| s.running && s.service == task.service && task.container.written().is_some())
     {
         let (name, node) = (&other.name, state.node_name(task.node));
         return format!(
@@ -115,20 +119,26 @@ fn preparing_reason(status: &TaskStatus) -> String {
     if status.message.is_empty() { "image and container are being prepared".to_owned() } else { status.message.clone() }
 }
 
-fn running(status: &TaskStatus) -> Judgement<TaskState> {
+fn running(status: &TaskStatus) -> Summary<TaskState> {
     match status.health {
-        Health::None | Health::Healthy => word(TaskState::Ready, ""),
-        Health::Starting if status.cause() == Cause::PostStart => word(TaskState::Starting, status.message.clone()),
-        Health::Starting if status.message.is_empty() => word(TaskState::Starting, "no health check has succeeded yet"),
-        Health::Starting => word(TaskState::Starting, format!("no health check has succeeded yet: {}", status.message)),
-        Health::Unhealthy => word(TaskState::Unhealthy, status.unhealthy_words()),
+        Health::None | Health::Healthy => Summary::new(TaskState::Ready, ""),
+        Health::Starting if status.cause() == Cause::PostStart => {
+            Summary::new(TaskState::Starting, status.message.clone())
+        }
+        Health::Starting if status.message.is_empty() => {
+            Summary::new(TaskState::Starting, "no health check has succeeded yet")
+        }
+        Health::Starting => {
+            Summary::new(TaskState::Starting, format!("no health check has succeeded yet: {}", status.message))
+        }
+        Health::Unhealthy => Summary::new(TaskState::Unhealthy, status.unhealthy_words()),
     }
 }
 
 /// Describes a task's exit, or its failure to start.
-pub fn failure_words(status: &TaskStatus) -> String {
+pub fn describe_failure(status: &TaskStatus) -> String {
     match status.phase {
-        Phase::Exited => exit_words(status),
+        Phase::Exited => describe_exit(status),
         _ => status.message.clone(),
     }
 }
@@ -149,11 +159,11 @@ pub fn counts(state: &State, service: &Service) -> Counts {
     let mut counts = Counts::default();
     let set = SlotSet::of(state, service);
     for task in state.tasks_of(&service.key) {
-        let is_heard = state.node(task.node).is_some_and(|n| n.is_up());
-        if !is_heard || !task.is_wanted() {
+        let is_on_live_node = state.node(task.node).is_some_and(|n| n.is_up());
+        if !is_on_live_node || !task.is_wanted() {
             continue;
         }
-        let is_current = task.spec_hash == service.spec_hash && (!set.is_global() || set.is_at_home(task));
+        let is_current = task.spec_hash == service.spec_hash && (!set.is_global() || set.includes_task(task));
         counts.ready += u32::from(task.status.is_ready());
         counts.complete += u32::from(task.is_complete());
         counts.current += u32::from(is_current);
@@ -163,21 +173,21 @@ pub fn counts(state: &State, service: &Service) -> Counts {
 }
 
 /// A service's status and reason.
-pub fn service(state: &State, service: &Service) -> Judgement<ServiceState> {
+pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     if service.removing {
-        return word(ServiceState::Deleting, removing_reason(state, service));
+        return Summary::new(ServiceState::Deleting, removing_reason(state, service));
     }
     if service.is_stopped() {
-        return stopped::judge(state, service);
+        return stopped::summarize(state, service);
     }
     let counts = counts(state, service);
     let set = SlotSet::of(state, service);
     let wanted = set.count();
     if let Some(problem) = port_problem(state, &service.key) {
-        return word(ServiceState::Degraded, problem.problem.clone());
+        return Summary::new(ServiceState::Degraded, problem.problem.clone());
     }
     if !set.has_any() {
-        return word(ServiceState::Failed, global::nowhere(state, service));
+        return Summary::new(ServiceState::Failed, global::nowhere(state, service));
     }
     let surplus = state.tasks_of(&service.key).any(|t| !t.is_wanted());
     let is_under_way = service.rollout.as_ref().is_some_and(|r| !r.is_done());
@@ -185,28 +195,28 @@ pub fn service(state: &State, service: &Service) -> Judgement<ServiceState> {
         let all_complete = wanted > 0 && counts.complete >= wanted;
         let nodes = state.tasks_of(&service.key).filter_map(|t| state.node(t.node));
         let warning = nodes.filter(|n| n.is_up() && !all_complete).find_map(|n| lost::warning(n)).unwrap_or_default();
-        return word(if all_complete { ServiceState::Complete } else { ServiceState::Running }, warning);
+        return Summary::new(if all_complete { ServiceState::Complete } else { ServiceState::Running }, warning);
     }
     let reason = worst(state, service, &set);
     let is_failed = reason.as_ref().is_some_and(|r| r.0);
     let text = reason.map(|r| r.1).unwrap_or_default();
-    if let Some(judged) = rollout::judge(state, service, &text) {
-        return judged;
+    if let Some(summary) = rollout::summarize(state, service, &text) {
+        return summary;
     }
     if has_outdated(state, service) {
         let text = if text.is_empty() { "its old tasks are handing over".to_owned() } else { text };
-        return word(ServiceState::Updating, text);
+        return Summary::new(ServiceState::Updating, text);
     }
     if counts.current == 0 && service.unmet_dependencies().next().is_some() {
-        return word(ServiceState::Waiting, gate_words(state, service));
+        return Summary::new(ServiceState::Waiting, describe_unmet_dependencies(state, service));
     }
     if counts.current_satisfied >= wanted {
-        return word(ServiceState::Running, "");
+        return Summary::new(ServiceState::Running, "");
     }
     match (is_failed, counts.ready) {
-        (true, 0) => word(ServiceState::Failed, text),
-        (true, _) => word(ServiceState::Degraded, text),
-        (false, _) => word(ServiceState::Starting, text),
+        (true, 0) => Summary::new(ServiceState::Failed, text),
+        (true, _) => Summary::new(ServiceState::Degraded, text),
+        (false, _) => Summary::new(ServiceState::Starting, text),
     }
 }
 
@@ -222,7 +232,11 @@ fn removing_reason(state: &State, service: &Service) -> String {
         Some(d) if state.tasks_of(&d.key).next().is_some() => format!("waits until `{}` has stopped", d.key.service),
         _ => match state.tasks_of(&service.key).find_map(|t| state.node(t.node).filter(|n| !n.is_up())) {
             Some(node) => {
-                format!("{WAITS_FOR_NODE} {0}, which is lost; {1}", node.info.hostname, if_gone(&node.info.hostname))
+                format!(
+                    "{WAITS_FOR_NODE} {0}, which is lost; {1}",
+                    node.info.hostname,
+                    removal_hint(&node.info.hostname)
+                )
             }
             None => "its tasks are stopping".to_owned(),
         },
@@ -236,18 +250,18 @@ fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, Strin
     for slot in set.iter() {
         let current = state
             .tasks_of(&service.key)
-            .filter(|t| t.slot == slot && t.is_wanted() && t.spec_hash == service.spec_hash && set.is_at_home(t))
+            .filter(|t| t.slot == slot && t.is_wanted() && t.spec_hash == service.spec_hash && set.includes_task(t))
             .last();
         let (is_failed, reason) = match current {
             Some(t) if t.is_satisfied() && state.node(t.node).is_some_and(|n| n.is_up()) => continue,
             Some(t) => {
-                let judged = task(state, t);
+                let summary = task(state, t);
                 // A task that was never ready counts as starting, even if its health check fails.
                 let is_sick =
-                    judged.state == TaskState::Unhealthy && (t.was_ready || t.status.cause() == Cause::PostStart);
+                    summary.state == TaskState::Unhealthy && (t.was_ready || t.status.cause() == Cause::PostStart);
                 (
-                    is_sick || matches!(judged.state, TaskState::Failed | TaskState::BackingOff | TaskState::Lost),
-                    judged.reason,
+                    is_sick || matches!(summary.state, TaskState::Failed | TaskState::BackingOff | TaskState::Lost),
+                    summary.reason,
                 )
             }
             None => match unplaceable.why(slot) {
@@ -266,7 +280,7 @@ fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, Strin
 /// Why a schedulable slot has no task with the current spec.
 fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
     if service.unmet_dependencies().next().is_some() {
-        return gate_words(state, service);
+        return describe_unmet_dependencies(state, service);
     }
     let others: Vec<_> = state.tasks_of(&service.key).filter(|t| t.slot == slot).collect();
     if others.iter().any(|t| t.is_wanted()) {
@@ -298,7 +312,7 @@ struct Unplaceable<'a> {
     state: &'a State,
     service: &'a Service,
     set: &'a SlotSet,
-    ledger: FreeCapacity,
+    free_capacity: FreeCapacity,
     anywhere: Option<Option<String>>,
 }
 
@@ -306,28 +320,30 @@ struct Unplaceable<'a> {
 
 impl<'a> Unplaceable<'a> {
     fn of(state: &'a State, service: &'a Service, set: &'a SlotSet) -> Unplaceable<'a> {
-        Unplaceable { state, service, set, ledger: FreeCapacity::of(state), anywhere: None }
+        Unplaceable { state, service, set, free_capacity: FreeCapacity::of(state), anywhere: None }
     }
 
     /// Why this empty slot is unschedulable; `None` if a node fits, or if it waits for something else.
     fn why(&mut self, slot: Slot) -> Option<String> {
-        let Unplaceable { state, service, set, ledger, anywhere } = self;
+        let Unplaceable { state, service, set, free_capacity, anywhere } = self;
         // A node reports no features until its Docker has answered, so it is too early to tell.
         let is_silent =
             |n: &Node| n.is_up() && n.info.engine_version.is_empty() && n.conditions.engine_problem.is_empty();
         if service.unmet_dependencies().next().is_some() || state.nodes().any(|n| is_silent(n)) {
             return None;
         }
-        let ask = |home| placement::place_slot(state, ledger, service, home).err().map(|why| why.to_string());
-        match set.home(slot).or_else(|| state.data_home(service, slot)) {
-            Some(home) => ask(Some(home)),
+        let ask = |required_node| {
+            placement::place_slot(state, free_capacity, service, required_node).err().map(|why| why.to_string())
+        };
+        match set.node_of(slot).or_else(|| state.volume_node(service, slot)) {
+            Some(required_node) => ask(Some(required_node)),
             None => anywhere.get_or_insert_with(|| ask(None)).clone(),
         }
     }
 }
 
 /// What holds a service back: `waits for db to be healthy`.
-pub fn gate_words(state: &State, service: &Service) -> String {
+pub fn describe_unmet_dependencies(state: &State, service: &Service) -> String {
     let mut waits: Vec<String> = Vec::new();
     for (name, dependency) in service.unmet_dependencies() {
         let condition = match dependency.condition {

@@ -8,7 +8,7 @@ use proto::revision::Wall;
 use proto::states::{NodeState, TaskState};
 use std::collections::BTreeMap;
 
-use super::{AS_ASKED, Explanation, Judgement, global, port_problem_of, word};
+use super::{Explanation, NOTHING_TO_DO, Summary, global, port_problem_of};
 use crate::model::{Brake, Node, Reachability, Service, Task};
 use crate::moves;
 use crate::placement::FreeCapacity;
@@ -20,10 +20,10 @@ use crate::words::{ago, span};
 const LINES_MAX: usize = 20;
 
 /// A node's status and reason.
-pub fn judge(state: &State, node: &Node, wall: Wall) -> Judgement<NodeState> {
+pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
     let (id, conditions) = (node.info.id, &node.conditions);
     if state.recovery().is_some_and(|recovery| recovery.holds(id) && recovery.reported.contains(&id)) {
-        return word(NodeState::Down, "its containers run on; it waits for `ctl cluster adopt`");
+        return Summary::new(NodeState::Down, "its containers run on; it waits for `ctl cluster adopt`");
     }
     if let Reachability::Down { since_wall, .. } = node.reachability {
         let more = match node.brake {
@@ -33,16 +33,18 @@ pub fn judge(state: &State, node: &Node, wall: Wall) -> Judgement<NodeState> {
             Brake::Off | Brake::Overridden => String::new(),
         };
         let silence = span(wall.0.saturating_sub(since_wall.0) + LEASE_MS);
-        return word(NodeState::Down, format!("no sign of life for {silence}{more}"));
+        return Summary::new(NodeState::Down, format!("no sign of life for {silence}{more}"));
     }
     if let Some(problem) = [&conditions.engine_problem, &conditions.disk_problem].into_iter().find(|p| !p.is_empty()) {
-        return word(NodeState::Degraded, problem);
+        return Summary::new(NodeState::Degraded, problem);
     }
     match node.draining.then(|| moves::active_on(state, id).count()) {
-        Some(0) => word(NodeState::Drained, ""),
-        Some(left) => word(NodeState::Draining, format!("tasks left: {left}")),
-        None if conditions.network_problem.is_empty() => word(NodeState::Ready, &conditions.certificate_problem),
-        None => word(NodeState::Ready, &conditions.network_problem),
+        Some(0) => Summary::new(NodeState::Drained, ""),
+        Some(left) => Summary::new(NodeState::Draining, format!("tasks left: {left}")),
+        None if conditions.network_problem.is_empty() => {
+            Summary::new(NodeState::Ready, &conditions.certificate_problem)
+        }
+        None => Summary::new(NodeState::Ready, &conditions.network_problem),
     }
 }
 
@@ -50,25 +52,26 @@ pub fn judge(state: &State, node: &Node, wall: Wall) -> Judgement<NodeState> {
 pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let node = state.node(id)?;
     let host = &node.info.hostname;
-    let judged = judge(state, node, wall);
+    let summary = summarize(state, node, wall);
     let mut tasks: Vec<&Task> = state.tasks_on(id).map(|t| &**t).collect();
     tasks.sort_by_key(|t| (&t.service, t.slot, t.id));
-    let now = format!("{host} is {}{}; {}", judged.state, since(state, node, wall), held(&tasks));
+    let now = format!("{host} is {}{}; {}", summary.state, since(state, node, wall), held(&tasks));
     let (cause, next) = match (node.reachability, node.conditions.engine_problem.as_str()) {
         (Reachability::Down { .. }, _) => {
-            let of_lost = || format!("{}; {}", next_of_lost(state, host, &tasks), super::if_gone(host));
-            (judged.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
+            let of_lost = || format!("{}; {}", next_of_lost(state, host, &tasks), super::removal_hint(host));
+            (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
         }
-        (Reachability::Up, "") if judged.state == NodeState::Degraded => {
-            (judged.reason, "it gets no new tasks until it has room; those that do not serve move elsewhere".to_owned())
-        }
+        (Reachability::Up, "") if summary.state == NodeState::Degraded => (
+            summary.reason,
+            "it gets no new tasks until it has room; those that do not serve move elsewhere".to_owned(),
+        ),
         (Reachability::Up, "") if node.draining => (
             "an operator asked for that with `ctl node drain`".to_owned(),
             format!("it gets no tasks until `ctl node activate {host}`"),
         ),
         (Reachability::Up, "") => (
             format!("its agent is connected and its Docker Engine answers; {}", load(state, node)),
-            AS_ASKED.to_owned(),
+            NOTHING_TO_DO.to_owned(),
         ),
         (Reachability::Up, problem) => (
             format!("its Docker Engine cannot be used: {problem}"),
@@ -82,7 +85,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));
     let next = match port_problem_of(node) {
-        Some(problem) if node.is_up() && next == AS_ASKED => {
+        Some(problem) if node.is_up() && next == NOTHING_TO_DO => {
             format!("its agent tries port {} again and publishes it as soon as it is free", problem.port.published)
         }
         _ => next,
@@ -157,14 +160,14 @@ fn running(state: &State, tasks: &[&Task]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut well: BTreeMap<(&ProjectName, &str), Vec<String>> = BTreeMap::new();
     for task in tasks {
-        let judged = super::task(state, task);
-        let is_well = matches!(judged.state, TaskState::Ready | TaskState::Complete | TaskState::Lost);
-        match is_well || judged.reason.is_empty() {
+        let summary = super::task(state, task);
+        let is_well = matches!(summary.state, TaskState::Ready | TaskState::Complete | TaskState::Lost);
+        match is_well || summary.reason.is_empty() {
             true => well
-                .entry((&task.service.project, judged.state.as_str()))
+                .entry((&task.service.project, summary.state.as_str()))
                 .or_default()
                 .push(format!("{}.{}", task.service.service, task.slot)),
-            false => lines.push(format!("{}.{} is {}: {}", task.service, task.slot, judged.state, judged.reason)),
+            false => lines.push(format!("{}.{} is {}: {}", task.service, task.slot, summary.state, summary.reason)),
         }
     }
     let lines = capped(lines, "see `ctl ps`");
@@ -202,19 +205,19 @@ fn conditions(node: &Node) -> Vec<String> {
             forward.port.published, forward.service, forward.problem
         ));
     }
-    for stranger in &node.conditions.strangers {
-        let runs = if stranger.running { "runs" } else { "is here" };
-        lines.push(format!("container {} of {} {runs} but belongs to no task", stranger.name, stranger.service));
+    for orphan in &node.conditions.strangers {
+        let runs = if orphan.running { "runs" } else { "is here" };
+        lines.push(format!("container {} of {} {runs} but belongs to no task", orphan.name, orphan.service));
     }
     capped(lines, "see `ctl describe node`")
 }
 
 /// For each service with an unschedulable slot, why this node rejects it.
 fn cannot_hold(state: &State, node: &Node) -> Vec<String> {
-    let ledger = FreeCapacity::of(state);
+    let free_capacity = FreeCapacity::of(state);
     let refusal = |service: &Service| {
         let wanted = filter::TaskRequirements::on(state, service, node.info.id);
-        filter::judge(state, &ledger, &wanted, node).err()
+        filter::check_node(state, &free_capacity, &wanted, node).err()
     };
     let without = state.services().filter(|service| super::unplaced(state, service) > 0);
     let without = without.filter(|s| !s.is_global() || global::lacks_its_task(state, s, node));

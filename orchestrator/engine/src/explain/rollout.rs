@@ -6,7 +6,7 @@ use proto::id::Slot;
 use proto::revision::Wall;
 use proto::states::ServiceState;
 
-use super::{Explanation, Judgement, counts, span, word};
+use super::{Explanation, Summary, counts, span};
 use crate::model::{Rollout, RolloutState, Service};
 use crate::reconcile::{SlotProgress, progress};
 use crate::slot_set::SlotSet;
@@ -14,21 +14,21 @@ use crate::state::State;
 use crate::words::ago;
 
 /// A service's status during a rollout; `None` if no rollout is unfinished.
-pub(super) fn judge(state: &State, service: &Service, worst: &str) -> Option<Judgement<ServiceState>> {
+pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option<Summary<ServiceState>> {
     let rollout = service.rollout.as_ref()?;
     match (&rollout.state, &rollout.back) {
         (RolloutState::Running, None) if worst.is_empty() => {
-            Some(word(ServiceState::Updating, done_words(state, service)))
+            Some(Summary::new(ServiceState::Updating, done_words(state, service)))
         }
         (RolloutState::Running, None) => {
-            Some(word(ServiceState::Updating, format!("{}; {worst}", done_words(state, service))))
+            Some(Summary::new(ServiceState::Updating, format!("{}; {worst}", done_words(state, service))))
         }
-        (RolloutState::Running, Some(back)) => Some(word(ServiceState::RollingBack, back.cause.clone())),
-        (RolloutState::Paused { cause }, _) => Some(word(ServiceState::Paused, cause.clone())),
+        (RolloutState::Running, Some(back)) => Some(Summary::new(ServiceState::RollingBack, back.cause.clone())),
+        (RolloutState::Paused { cause }, _) => Some(Summary::new(ServiceState::Paused, cause.clone())),
         (RolloutState::Failed { cause }, _) if counts(state, service).ready == 0 => {
-            Some(word(ServiceState::Failed, cause.clone()))
+            Some(Summary::new(ServiceState::Failed, cause.clone()))
         }
-        (RolloutState::Failed { cause }, _) => Some(word(ServiceState::Degraded, cause.clone())),
+        (RolloutState::Failed { cause }, _) => Some(Summary::new(ServiceState::Degraded, cause.clone())),
         (RolloutState::Done, _) => None,
     }
 }
@@ -50,11 +50,11 @@ pub fn slots(state: &State, service: &Service) -> Vec<(Slot, SlotProgress)> {
 /// The answer of `ctl why` for a service whose rollout is unfinished or was rolled back.
 pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explanation> {
     let rollout = service.rollout.as_ref().filter(|r| !r.is_done() || r.back.is_some())?;
-    let judged = super::service(state, service);
+    let summary = super::service(state, service);
     let now = format!(
         "{} is {}: {}, {} ready",
         service.key,
-        judged.state,
+        summary.state,
         done_words(state, service),
         counts(state, service).ready
     );
@@ -63,7 +63,7 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
         (RolloutState::Paused { cause }, _) => format!("the rollout of release {} is paused: {cause}", rollout.release),
         (RolloutState::Failed { cause }, _) => format!("the rollout of release {} failed: {cause}", rollout.release),
         (_, Some(back)) => format!("release {} was taken back to {}, {began}: {}", back.of, back.to, back.cause),
-        (_, None) => format!("release {} began to replace its containers {began}; {}", rollout.release, judged.reason),
+        (_, None) => format!("release {} began to replace its containers {began}; {}", rollout.release, summary.reason),
     };
     let next = next(state, service, rollout);
     Some(Explanation { now, cause, next, detail: failures(service, rollout) })

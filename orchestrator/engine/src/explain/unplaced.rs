@@ -1,6 +1,6 @@
 //! Explains why a task is unschedulable: how many nodes each filter rejected, with one example each.
 //!
-//! Runs `placement::filter::judge`, so a new filter shows up automatically. Pure. Called by `why` and by dry runs.
+//! Runs `placement::filter::check_node`, so a new filter shows up automatically. Pure. Called by `why` and by dry runs.
 
 use proto::id::{NodeId, Slot};
 
@@ -36,23 +36,23 @@ pub struct NoNode {
 
 impl NoNode {
     /// Runs the filters on all nodes, excluding `avoid`.
-    pub fn judge(state: &State, service: &Service, avoid: Option<NodeId>) -> NoNode {
-        NoNode::judge_nodes(state, service, avoid, |_| true)
+    pub fn of(state: &State, service: &Service, avoid: Option<NodeId>) -> NoNode {
+        NoNode::filter_nodes(state, service, avoid, |_| true)
     }
 
     /// Runs the filters on the nodes that match `those`.
-    pub(super) fn judge_those(state: &State, service: &Service, those: impl Fn(&Node) -> bool) -> NoNode {
-        NoNode::judge_nodes(state, service, None, those)
+    pub(super) fn among(state: &State, service: &Service, those: impl Fn(&Node) -> bool) -> NoNode {
+        NoNode::filter_nodes(state, service, None, those)
     }
 
-    fn judge_nodes(state: &State, service: &Service, avoid: Option<NodeId>, those: impl Fn(&Node) -> bool) -> NoNode {
-        let (ledger, wanted) = (FreeCapacity::of(state), filter::TaskRequirements::of(state, service));
+    fn filter_nodes(state: &State, service: &Service, avoid: Option<NodeId>, those: impl Fn(&Node) -> bool) -> NoNode {
+        let (free_capacity, wanted) = (FreeCapacity::of(state), filter::TaskRequirements::of(state, service));
         let mut all = NoNode::default();
         for node in state.nodes().filter(|n| those(n)) {
             all.nodes += 1;
             let verdict = match avoid {
                 Some(avoided) if avoided == node.info.id => Err(Refusal::Avoided),
-                _ => filter::judge(state, &ledger, &wanted, node),
+                _ => filter::check_node(state, &free_capacity, &wanted, node),
             };
             match verdict {
                 Ok(()) => all.fit += 1,
@@ -77,7 +77,7 @@ impl NoNode {
     }
 
     /// One line: the refusal itself where there is one node, the count of each filter where there are several.
-    pub fn in_a_line(&self) -> String {
+    pub fn one_line(&self) -> String {
         match (self.nodes, self.filters.as_slice()) {
             (0, _) => "there is no node".to_owned(),
             (1, [only]) => format!("0 of 1 node can hold it: {}", only.refusal),
@@ -88,7 +88,7 @@ impl NoNode {
         }
     }
 
-    /// One line per filter with its count and an example. Empty for a single node, where `in_a_line` is enough.
+    /// One line per filter with its count and an example. Empty for a single node, where `one_line` is enough.
     pub fn by_filter(&self) -> Vec<String> {
         if self.nodes <= 1 {
             return Vec::new();
@@ -105,7 +105,7 @@ impl NoNode {
 
 /// The answer of `ctl why` for slots that no node can hold; `None` when one would take them now.
 pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Option<Explanation> {
-    let none = NoNode::judge(state, service, None);
+    let none = NoNode::of(state, service, None);
     if none.fit > 0 {
         return None;
     }
@@ -123,7 +123,7 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
         0 => "it is placed as soon as a node joins",
         _ => "it is placed as soon as a node can hold it: free some room, add a node, or ask for less",
     };
-    Some(Explanation { now, cause: none.in_a_line(), next: next.to_owned(), detail: none.by_filter() })
+    Some(Explanation { now, cause: none.one_line(), next: next.to_owned(), detail: none.by_filter() })
 }
 
 /// Formats sorted slots as `1, 3-5, 9`.

@@ -12,7 +12,10 @@ use proto::task_state::{Phase, TaskStatus};
 
 use super::global;
 use super::unplaced::{self, NoNode};
-use super::{AS_ASKED, Explanation, Judgement, counts, gate_words, port_problem, service as judge_service, span};
+use super::{
+    Explanation, NOTHING_TO_DO, Summary, counts, describe_unmet_dependencies, port_problem,
+    service as summarize_service, span,
+};
 use crate::model::{Event, Service, Task};
 use crate::placement::{self, FreeCapacity};
 use crate::slot_set::SlotSet;
@@ -23,8 +26,8 @@ use crate::words::ago;
 pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> Option<Explanation> {
     let service = state.service(key)?;
     let explained =
-        if service.removing { of_removed(state, service) } else { of_what_is_known(state, service, slot, wall) };
-    Some(match silent_engine(state, service, slot) {
+        if service.removing { of_removed(state, service) } else { from_last_statuses(state, service, slot, wall) };
+    Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),
             next: format!("its agent keeps retrying; nothing is started or stopped on {host} until it answers"),
@@ -35,14 +38,14 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
 }
 
 /// The hostname and error of a node of these tasks whose Docker is unusable, which makes their statuses stale.
-fn silent_engine<'a>(state: &'a State, service: &Service, slot: Option<Slot>) -> Option<(&'a str, &'a str)> {
+fn unusable_engine<'a>(state: &'a State, service: &Service, slot: Option<Slot>) -> Option<(&'a str, &'a str)> {
     let tasks = state.tasks_of(&service.key).filter(|t| slot.is_none_or(|slot| t.slot == slot));
     let mut nodes = tasks.filter_map(|t| state.node(t.node)).filter(|n| n.is_up());
     let node = nodes.find(|n| !n.conditions.engine_problem.is_empty())?;
     Some((&node.info.hostname, &node.conditions.engine_problem))
 }
 
-fn of_what_is_known(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Explanation {
+fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Explanation {
     if service.is_stopped() {
         return super::stopped::why(state, service);
     }
@@ -106,39 +109,40 @@ fn first_troubled(state: &State, service: &Service) -> Option<Slot> {
 
 /// Explains a service with no troubled slot: a service-level problem, or else its latest restart.
 fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
-    let judged = judge_service(state, service);
+    let summary = summarize_service(state, service);
     let set = SlotSet::of(state, service);
-    let now = format!("{} is {}: {} of {} ready", service.key, judged.state, counts(state, service).ready, set.count());
+    let now =
+        format!("{} is {}: {} of {} ready", service.key, summary.state, counts(state, service).ready, set.count());
     if !set.has_any() {
         let next =
             "it is placed as soon as a node is eligible: label one (`ctl node label`), or ask for less".to_owned();
-        return Explanation { now, cause: judged.reason, next, detail: global::node_by_node(state, service) };
+        return Explanation { now, cause: summary.reason, next, detail: global::node_by_node(state, service) };
     }
     if let Some(problem) = port_problem(state, &service.key) {
         let port = problem.port.published;
         let next = format!("its agent tries port {port} again and publishes it as soon as it is free");
         return Explanation { now, cause: problem.problem.clone(), next, detail: Vec::new() };
     }
-    let restarted = state.tasks_of(&service.key).filter(|t| has_past(state, t));
+    let restarted = state.tasks_of(&service.key).filter(|t| has_earlier_run(state, t));
     let Some(last) = restarted.max_by_key(|t| t.status.started_at) else {
         let started = "all its tasks started and none has ended".to_owned();
-        let cause = if judged.reason.is_empty() { started } else { judged.reason };
-        let warned = state.tasks_of(&service.key).flat_map(|t| warned(t)).take(1);
+        let cause = if summary.reason.is_empty() { started } else { summary.reason };
+        let warned = state.tasks_of(&service.key).flat_map(|t| warnings(t)).take(1);
         let elsewhere = if set.is_global() { global::node_by_node(state, service) } else { Vec::new() };
         let detail = warned.chain(elsewhere).collect();
-        return Explanation { now, cause, next: AS_ASKED.to_owned(), detail };
+        return Explanation { now, cause, next: NOTHING_TO_DO.to_owned(), detail };
     };
     let name = format!("{}.{}", last.service.service, last.slot);
     Explanation {
         now,
-        cause: format!("{name}: {}", past(state, last, wall)),
-        next: AS_ASKED.to_owned(),
-        detail: warned(last).chain(last.status.last_log.iter().map(|line| format!("{name} | {line}"))).collect(),
+        cause: format!("{name}: {}", describe_earlier_run(state, last, wall)),
+        next: NOTHING_TO_DO.to_owned(),
+        detail: warnings(last).chain(last.status.last_log.iter().map(|line| format!("{name} | {line}"))).collect(),
     }
 }
 
 fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanation {
-    let judged = super::task(state, of);
+    let summary = super::task(state, of);
     let status = &of.status;
     let node = state.node(of.node).map_or_else(|| of.node.to_string(), |n| n.info.hostname.clone());
     let since = match (status.phase, status.started_at) {
@@ -146,18 +150,18 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
         _ => String::new(),
     };
     // A lost task is rescheduled. If no other node fits, list the reasons.
-    let is_replaced = judged.state == TaskState::Lost && !state.is_bound(service, of) && !service.is_global();
-    let elsewhere = is_replaced.then(|| NoNode::judge(state, service, Some(of.node)));
+    let is_replaced = summary.state == TaskState::Lost && !state.is_bound(service, of) && !service.is_global();
+    let elsewhere = is_replaced.then(|| NoNode::of(state, service, Some(of.node)));
     let why_not_elsewhere = elsewhere.filter(|n| n.fit == 0).map(|n| n.by_filter()).unwrap_or_default();
     let start = match status.restarts_told() {
         restarts if restarts > 0 && status.started_at.is_some() => format!(" (start {})", restarts + 1),
         _ => String::new(),
     };
     Explanation {
-        now: format!("{}.{} is {} on {node}{since}{start}", service.key, of.slot, judged.state),
-        cause: cause(state, of, &judged, wall),
-        next: super::lost::until_adopted(state, of.node).unwrap_or_else(|| next(state, service, of, &judged, wall)),
-        detail: warned(of)
+        now: format!("{}.{} is {} on {node}{since}{start}", service.key, of.slot, summary.state),
+        cause: cause(state, of, &summary, wall),
+        next: super::lost::until_adopted(state, of.node).unwrap_or_else(|| next(state, service, of, &summary, wall)),
+        detail: warnings(of)
             .chain(status.last_log.iter().map(|line| format!("log | {line}")))
             .chain(why_not_elsewhere)
             .collect(),
@@ -165,31 +169,33 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
 }
 
 /// Docker's warnings about the task's container.
-fn warned(of: &Task) -> impl Iterator<Item = String> {
+fn warnings(of: &Task) -> impl Iterator<Item = String> {
     of.status.warnings.iter().map(|warning| format!("the engine says: {warning}"))
 }
 
 /// The task's current problem; for a healthy or starting task, how its previous run ended.
-fn cause(state: &State, of: &Task, judged: &Judgement<TaskState>, wall: Wall) -> String {
+fn cause(state: &State, of: &Task, summary: &Summary<TaskState>, wall: Wall) -> String {
     let status = &of.status;
     let ended = matches!(status.phase, Phase::Exited | Phase::Failed | Phase::Stopped);
-    match (judged.reason.as_str(), status.finished_at) {
-        ("", _) => past(state, of, wall),
+    match (summary.reason.as_str(), status.finished_at) {
+        ("", _) => describe_earlier_run(state, of, wall),
         (reason, Some(at)) if status.phase == Phase::Exited => format!("{reason} ({})", ago(at, wall)),
-        (reason, _) if !ended && has_past(state, of) => format!("{reason}; before: {}", past(state, of, wall)),
+        (reason, _) if !ended && has_earlier_run(state, of) => {
+            format!("{reason}; before: {}", describe_earlier_run(state, of, wall))
+        }
         (reason, _) => reason.to_owned(),
     }
 }
 
 /// Whether the task was restarted or had a failed start.
-fn has_past(state: &State, of: &Task) -> bool {
-    of.status.restarts_told() > 0 || last_end(state, of).is_some()
+fn has_earlier_run(state: &State, of: &Task) -> bool {
+    of.status.restarts_told() > 0 || last_exit(state, of).is_some()
 }
 
 /// Describes how the task's previous run ended, and how soon it was restarted.
-fn past(state: &State, of: &Task, wall: Wall) -> String {
+fn describe_earlier_run(state: &State, of: &Task, wall: Wall) -> String {
     let status = &of.status;
-    let Some(end) = last_end(state, of) else {
+    let Some(end) = last_exit(state, of) else {
         return match status.restarts_told() {
             0 => "it started and has not ended since".to_owned(),
             restarts => format!("it was started {} times; the earlier exits are no longer on record", restarts + 1),
@@ -205,7 +211,7 @@ fn past(state: &State, of: &Task, wall: Wall) -> String {
 }
 
 /// The newest exit or failure event of a task that was started more than once.
-fn last_end<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
+fn last_exit<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
     if of.status.incarnation <= 1 {
         return None;
     }
@@ -215,10 +221,10 @@ fn last_end<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
     ends.find(|e| e.subject == subject).map(|e| &**e)
 }
 
-fn next(state: &State, service: &Service, of: &Task, judged: &Judgement<TaskState>, wall: Wall) -> String {
+fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState>, wall: Wall) -> String {
     let TaskStatus { phase, retry_at, failures_in_a_row, .. } = &of.status;
-    match (judged.state, retry_at) {
-        (TaskState::Ready, _) => AS_ASKED.to_owned(),
+    match (summary.state, retry_at) {
+        (TaskState::Ready, _) => NOTHING_TO_DO.to_owned(),
         (TaskState::Complete, _) => "nothing; it has completed".to_owned(),
         (TaskState::BackingOff, Some(at)) => {
             let when = match at.0.saturating_sub(wall.0) {
@@ -291,7 +297,7 @@ fn policy(restart: RestartPolicy) -> String {
 fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -> Explanation {
     let name = format!("{}.{slot}", service.key);
     let set = SlotSet::of(state, service);
-    if let Some(told) = global::not_asked_for(state, service, &set, slot).filter(|_| set.is_global()) {
+    if let Some(told) = global::of_surplus_slot(state, service, &set, slot).filter(|_| set.is_global()) {
         return told;
     }
     if !set.contains(slot) {
@@ -305,7 +311,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
     if service.unmet_dependencies().next().is_some() {
         return Explanation {
             now: format!("{name} is waiting"),
-            cause: gate_words(state, service),
+            cause: describe_unmet_dependencies(state, service),
             next: "it starts as soon as that condition is met".to_owned(),
             detail: held_by(state, service),
         };
@@ -314,7 +320,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
         return told;
     }
     let no_room = match set.is_global() {
-        true => global::without_room(state, service, alike),
+        true => global::without_capacity(state, service, alike),
         false => unplaced::explain(state, service, alike),
     };
     no_room.unwrap_or_else(|| Explanation {
@@ -327,8 +333,8 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
 
 /// Explains a slot that does not fit on the node that holds its volumes.
 fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Explanation> {
-    let home = state.data_home(service, slot)?;
-    let why = placement::place_on(state, &FreeCapacity::of(state), service, home).err()?;
+    let required_node = state.volume_node(service, slot)?;
+    let why = placement::place_on(state, &FreeCapacity::of(state), service, required_node).err()?;
     Some(Explanation {
         now: format!("{}.{slot} has no node", service.key),
         cause: why.to_string(),
@@ -343,10 +349,10 @@ fn held_by(state: &State, service: &Service) -> Vec<String> {
     for (name, dependency) in service.unmet_dependencies() {
         let key = ServiceKey { project: service.key.project.clone(), service: name.clone() };
         let Some(target) = state.service(&key) else { continue };
-        let judged = judge_service(state, target);
-        if !judged.reason.is_empty() {
-            lines.push(format!("{name} is {}: {}", judged.state, judged.reason));
-        } else if dependency.condition == DependencyCondition::Completed && judged.state == ServiceState::Running {
+        let summary = summarize_service(state, target);
+        if !summary.reason.is_empty() {
+            lines.push(format!("{name} is {}: {}", summary.state, summary.reason));
+        } else if dependency.condition == DependencyCondition::Completed && summary.state == ServiceState::Running {
             lines.push(format!("{name} runs; it has to end with exit code 0"));
         }
     }

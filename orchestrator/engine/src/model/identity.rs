@@ -84,8 +84,8 @@ pub struct Identity {
 // === impl Token ===
 
 impl Token {
-    /// Checks that the token is still usable. `Err` is a one-word reason for display.
-    pub fn standing(&self, now: Wall) -> Result<(), TokenState> {
+    /// Checks that the token is still usable. The error says why it is not.
+    pub fn check_usable(&self, now: Wall) -> Result<(), TokenState> {
         if now >= self.expires {
             Err(TokenState::Expired)
         } else if self.used >= self.uses {

@@ -102,8 +102,8 @@ impl Task {
 
     /// Describes a persistent volume or host path that the task writes to, if any.
     pub fn written(&self) -> Option<String> {
-        let unnamed = || self.status.volumes.keys().next().map(|path| format!("the volume at `{path}`"));
-        self.container.written().or_else(unnamed)
+        let anonymous = || self.status.volumes.keys().next().map(|path| format!("the volume at `{path}`"));
+        self.container.written().or_else(anonymous)
     }
 
     /// Its process ended with 0 and is not to be started again.

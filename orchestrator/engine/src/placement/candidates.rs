@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::FreeCapacity;
-use super::filter::{TaskRequirements, judge, usable};
+use super::filter::{TaskRequirements, check_node, usable};
 use super::score::{Spread, values};
 use crate::model::{Node, Service};
 use crate::state::State;
@@ -25,9 +25,9 @@ pub struct Order(BTreeSet<Load>);
 
 impl Order {
     /// Builds the order from State plus the plan's placements so far.
-    pub fn of(state: &State, ledger: &FreeCapacity) -> Order {
+    pub fn of(state: &State, free_capacity: &FreeCapacity) -> Order {
         let nodes = state.nodes().filter(|n| usable(n).is_ok());
-        Order(nodes.map(|n| load(ledger, n)).collect())
+        Order(nodes.map(|n| load(free_capacity, n)).collect())
     }
 
     /// Re-sorts a node whose load changed.
@@ -46,8 +46,8 @@ impl Order {
 }
 
 /// How full a node is, with its id.
-pub fn load(ledger: &FreeCapacity, node: &Node) -> Load {
-    let (share, tasks) = ledger.load(node);
+pub fn load(free_capacity: &FreeCapacity, node: &Node) -> Load {
+    let (share, tasks) = free_capacity.load(node);
     (share, tasks, node.info.id)
 }
 
@@ -90,8 +90,8 @@ impl Default for Rest {
 
 impl Candidates {
     /// Builds the ranking from State plus the plan's placements so far.
-    pub fn of(state: &State, ledger: &FreeCapacity, order: &Order, service: &Service) -> Candidates {
-        let spread = Spread::of(state, ledger, service);
+    pub fn of(state: &State, free_capacity: &FreeCapacity, order: &Order, service: &Service) -> Candidates {
+        let spread = Spread::of(state, free_capacity, service);
         let mut groups: BTreeMap<Vec<String>, Group> = BTreeMap::new();
         if service.spec.placement.spread.is_empty() {
             groups.insert(Vec::new(), Group { rest: Rest::After(None), ..Group::default() });
@@ -105,7 +105,7 @@ impl Candidates {
         }
         for (id, count) in &spread.tasks {
             if let Some(node) = state.node(*id).filter(|n| usable(n).is_ok()) {
-                groups.entry(values(&service.spec, node)).or_default().held.insert((*count, load(ledger, node)));
+                groups.entry(values(&service.spec, node)).or_default().held.insert((*count, load(free_capacity, node)));
             }
         }
         Candidates { wanted: TaskRequirements::of(state, service), spread, groups }
@@ -120,7 +120,7 @@ impl Candidates {
     pub fn best(
         &mut self,
         state: &State,
-        ledger: &FreeCapacity,
+        free_capacity: &FreeCapacity,
         order: &Order,
         avoid: Option<NodeId>,
     ) -> Option<NodeId> {
@@ -132,7 +132,7 @@ impl Candidates {
             if best.as_ref().is_some_and(|(least, ..)| *least < shared) {
                 break;
             }
-            let search = Search { state, ledger, order, wanted: &self.wanted, tasks: &self.spread.tasks, avoid };
+            let search = Search { state, free_capacity, order, wanted: &self.wanted, tasks: &self.spread.tasks, avoid };
             let Some((count, load)) = self.groups.get_mut(&values).and_then(|group| group.best(&search)) else {
                 continue;
             };
@@ -160,7 +160,7 @@ impl Candidates {
 /// The inputs for finding the best node in a group.
 struct Search<'a> {
     state: &'a State,
-    ledger: &'a FreeCapacity,
+    free_capacity: &'a FreeCapacity,
     order: &'a Order,
     wanted: &'a TaskRequirements,
     /// Tasks of the service by node.
@@ -172,7 +172,9 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn can_hold(&self, load: &Load) -> bool {
-        self.state.node(load.2).is_some_and(|node| judge(self.state, self.ledger, self.wanted, node).is_ok())
+        self.state
+            .node(load.2)
+            .is_some_and(|node| check_node(self.state, self.free_capacity, self.wanted, node).is_ok())
     }
 
     fn is_avoided(&self, load: &Load) -> bool {

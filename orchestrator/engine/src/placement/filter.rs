@@ -142,10 +142,15 @@ fn count<'a>(service: &Service, tasks: impl Iterator<Item = &'a Arc<Task>>) -> B
 }
 
 /// Runs all filters on one node. Monotonic: adding tasks to a plan never turns a rejection into a pass.
-pub fn judge(state: &State, ledger: &FreeCapacity, wanted: &TaskRequirements, node: &Node) -> Result<(), Refusal> {
+pub fn check_node(
+    state: &State,
+    free_capacity: &FreeCapacity,
+    wanted: &TaskRequirements,
+    node: &Node,
+) -> Result<(), Refusal> {
     let id = node.info.id;
     usable(node)?;
-    if ledger.is_lost(id) {
+    if free_capacity.is_lost(id) {
         return Err(Refusal::Down);
     }
     if node.draining && !wanted.is_global {
@@ -157,26 +162,26 @@ pub fn judge(state: &State, ledger: &FreeCapacity, wanted: &TaskRequirements, no
     if wanted.spec.failover.lease_ms().is_some() && !node.info.features.contains(FEATURE_FENCE) {
         return Err(Refusal::NoFence);
     }
-    may_hold(&wanted.spec, node)?;
+    check_eligible(&wanted.spec, node)?;
     if let Some(lack) = needs::lack(&wanted.spec.container, &wanted.specs, &node.info.features, &[]) {
         return Err(Refusal::Lacks(lack));
     }
     network(state, wanted, node)?;
-    capacity(ledger, &wanted.spec, node)?;
-    if let Some(port) = wanted.host_ports.iter().find(|p| ledger.is_port_taken(id, p)) {
+    capacity(free_capacity, &wanted.spec, node)?;
+    if let Some(port) = wanted.host_ports.iter().find(|p| free_capacity.is_port_taken(id, p)) {
         return Err(Refusal::HostPort(port.published));
     }
     for name in &wanted.volumes {
-        volume(state, ledger, wanted, name, node)?;
+        volume(state, free_capacity, wanted, name, node)?;
     }
     let most = wanted.spec.placement.max_per_node;
     if most > 0 {
-        let here = wanted.present.get(&id).copied().unwrap_or(0) + ledger.placed_of(id, &wanted.key);
+        let here = wanted.present.get(&id).copied().unwrap_or(0) + free_capacity.placed_of(id, &wanted.key);
         if here >= most {
             return Err(Refusal::MaxPerNode(most));
         }
     }
-    let (given, now) = ledger.placed(id);
+    let (given, now) = free_capacity.placed(id);
     if !has_free_address(state, node, given, now) {
         return Err(Refusal::Addresses);
     }
@@ -195,7 +200,7 @@ pub fn usable(node: &Node) -> Result<(), Refusal> {
 }
 
 /// Checks platform and placement constraints, ignoring free capacity.
-pub fn may_hold(spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
+pub fn check_eligible(spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
     if let Some(wanted) = spec.container.platform.as_deref().filter(|p| !constraint::is_for(p, node)) {
         let node = format!("{}/{}", node.info.os, node.info.arch);
         return Err(Refusal::Platform { wanted: wanted.to_owned(), node });
@@ -222,12 +227,12 @@ fn network(state: &State, wanted: &TaskRequirements, node: &Node) -> Result<(), 
     if is_here { Ok(()) } else { Err(Refusal::NetworkOwnerElsewhere(owner.service)) }
 }
 
-fn capacity(ledger: &FreeCapacity, spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
+fn capacity(free_capacity: &FreeCapacity, spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
     let wanted = spec.reservations;
     if wanted.cpu_millis == 0 && wanted.memory_bytes == 0 {
         return Ok(());
     }
-    let reserved = ledger.reserved(node.info.id);
+    let reserved = free_capacity.reserved(node.info.id);
     let free_cpu = node.info.cpu_millis.saturating_sub(reserved.cpu_millis);
     if wanted.cpu_millis > free_cpu {
         return Err(Refusal::Cpu { wanted: wanted.cpu_millis, free: free_cpu, total: node.info.cpu_millis });
@@ -242,24 +247,24 @@ fn capacity(ledger: &FreeCapacity, spec: &ServiceSpec, node: &Node) -> Result<()
 /// Keeps a task on the node that has its named volume; elsewhere it would get an empty one. Global services are exempt.
 fn volume(
     state: &State,
-    ledger: &FreeCapacity,
+    free_capacity: &FreeCapacity,
     wanted: &TaskRequirements,
     name: &str,
     node: &Node,
 ) -> Result<(), Refusal> {
     let project: &ProjectName = &wanted.key.project;
-    let planned = ledger.homes(project, name);
+    let planned = free_capacity.planned_volume_nodes(project, name);
     let mut here = planned.is_some_and(|nodes| nodes.contains(&node.info.id));
     let mut elsewhere = planned.is_some() && !here;
-    for home in state.volumes_named(project, name) {
-        if home.key.node != node.info.id {
-            elsewhere |= state.ties(home, &wanted.spec);
-        } else if home.removing {
+    for required_node in state.volumes_named(project, name) {
+        if required_node.key.node != node.info.id {
+            elsewhere |= state.pins_tasks(required_node, &wanted.spec);
+        } else if required_node.removing {
             return Err(Refusal::VolumeGoing(name.to_owned()));
-        } else if home.locked_until.is_some() {
+        } else if required_node.locked_until.is_some() {
             return Err(Refusal::VolumeLocked(name.to_owned()));
         } else {
-            here |= !home.abandoned;
+            here |= !required_node.abandoned;
         }
     }
     if elsewhere && !here && !wanted.is_global {

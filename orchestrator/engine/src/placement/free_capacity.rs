@@ -22,7 +22,7 @@ pub struct FreeCapacity {
     /// The number of planned tasks per service and node.
     planned_of: BTreeMap<ServiceKey, BTreeMap<NodeId, u32>>,
     /// Nodes on which a plan makes a named volume, by project and name.
-    homes: BTreeMap<(ProjectName, String), BTreeSet<NodeId>>,
+    planned_volume_nodes: BTreeMap<(ProjectName, String), BTreeSet<NodeId>>,
     /// Nodes that a plan marks as lost.
     lost: BTreeSet<NodeId>,
 }
@@ -67,7 +67,7 @@ impl FreeCapacity {
             *of.entry(node).or_default() += 1;
         }
         for (name, _) in service.volumes.iter().filter(|(_, v)| !v.external) {
-            self.homes.entry((service.key.project.clone(), name.clone())).or_default().insert(node);
+            self.planned_volume_nodes.entry((service.key.project.clone(), name.clone())).or_default().insert(node);
         }
     }
 
@@ -113,11 +113,11 @@ impl FreeCapacity {
     }
 
     /// The nodes on which a plan makes this volume, if it does.
-    pub fn homes(&self, project: &ProjectName, volume: &str) -> Option<&BTreeSet<NodeId>> {
-        if self.homes.is_empty() {
+    pub fn planned_volume_nodes(&self, project: &ProjectName, volume: &str) -> Option<&BTreeSet<NodeId>> {
+        if self.planned_volume_nodes.is_empty() {
             return None;
         }
-        self.homes.get(&(project.clone(), volume.to_owned()))
+        self.planned_volume_nodes.get(&(project.clone(), volume.to_owned()))
     }
 
     /// Is this host port taken on a node? No address means all addresses.

@@ -24,23 +24,23 @@ pub use placer::Placer;
 /// Chooses a node for one task, or says why there is none. `avoid`: a node not to be chosen.
 pub fn place(
     state: &State,
-    ledger: &FreeCapacity,
+    free_capacity: &FreeCapacity,
     service: &Service,
     avoid: Option<NodeId>,
 ) -> Result<NodeId, Unplaceable> {
     let mut why = Unplaceable::default();
     let wanted = filter::TaskRequirements::of(state, service);
-    let spread = score::Spread::of(state, ledger, service);
+    let spread = score::Spread::of(state, free_capacity, service);
     let mut best: Option<(score::Score, NodeId)> = None;
     for node in state.nodes() {
         why.nodes += 1;
         let verdict = match avoid {
             Some(avoided) if avoided == node.info.id => Err(Refusal::Avoided),
-            _ => filter::judge(state, ledger, &wanted, node),
+            _ => filter::check_node(state, free_capacity, &wanted, node),
         };
         match verdict {
             Ok(()) => {
-                let candidate = (score::score(ledger, &spread, service, node), node.info.id);
+                let candidate = (score::score(free_capacity, &spread, service, node), node.info.id);
                 if best.as_ref().is_none_or(|b| candidate < *b) {
                     best = Some(candidate);
                 }
@@ -55,9 +55,14 @@ pub fn place(
 }
 
 /// Checks the one node that a slot is tied to, because the service is global or its volumes are there.
-pub fn place_on(state: &State, ledger: &FreeCapacity, service: &Service, id: NodeId) -> Result<NodeId, Unplaceable> {
+pub fn place_on(
+    state: &State,
+    free_capacity: &FreeCapacity,
+    service: &Service,
+    id: NodeId,
+) -> Result<NodeId, Unplaceable> {
     let Some(node) = state.node(id) else { return Err(Unplaceable::default()) };
-    match filter::judge(state, ledger, &filter::TaskRequirements::on(state, service, id), node) {
+    match filter::check_node(state, free_capacity, &filter::TaskRequirements::on(state, service, id), node) {
         Ok(()) => Ok(id),
         Err(refusal) => {
             let refusals = BTreeMap::from([(refusal.kind().into_owned(), (1, refusal.to_string()))]);
@@ -67,44 +72,45 @@ pub fn place_on(state: &State, ledger: &FreeCapacity, service: &Service, id: Nod
     }
 }
 
-/// Chooses a node for a slot's task; only `home` is considered if it is set.
+/// Chooses a node for a slot's task; only `required_node` is considered if it is set.
 pub fn place_slot(
     state: &State,
-    ledger: &FreeCapacity,
+    free_capacity: &FreeCapacity,
     service: &Service,
-    home: Option<NodeId>,
+    required_node: Option<NodeId>,
 ) -> Result<NodeId, Unplaceable> {
-    match home {
-        Some(node) => place_on(state, ledger, service, node),
-        None => place(state, ledger, service, None),
+    match required_node {
+        Some(node) => place_on(state, free_capacity, service, node),
+        None => place(state, free_capacity, service, None),
     }
 }
 
-/// Chooses a node for a stop-first replacement of `old`, preferring the same node. Only `home` is considered if set.
-pub fn succeed(
+/// Chooses a node for a stop-first replacement of `old`, preferring the same node. If `required_node` is set, only
+/// that node is considered.
+pub fn place_replacement(
     state: &State,
-    ledger: &FreeCapacity,
+    free_capacity: &FreeCapacity,
     service: &Service,
     old: &Task,
-    home: Option<NodeId>,
+    required_node: Option<NodeId>,
 ) -> Result<NodeId, Unplaceable> {
-    let mut ledger = ledger.clone();
-    ledger.release(old);
-    if let Some(node) = home {
-        return place_on(state, &ledger, service, node);
+    let mut free_capacity = free_capacity.clone();
+    free_capacity.release(old);
+    if let Some(node) = required_node {
+        return place_on(state, &free_capacity, service, node);
     }
     let wanted = filter::TaskRequirements::on(state, service, old.node);
     match state.node(old.node) {
-        Some(node) if filter::judge(state, &ledger, &wanted, node).is_ok() => Ok(old.node),
-        _ => place(state, &ledger, service, None),
+        Some(node) if filter::check_node(state, &free_capacity, &wanted, node).is_ok() => Ok(old.node),
+        _ => place(state, &free_capacity, service, None),
     }
 }
 
 /// Rechecks a placement against the current State. The resources of `succeeds`, the replaced task, count as free.
 pub fn fits_now(state: &State, service: &Service, node: &Node, succeeds: Option<&Task>) -> Result<(), Refusal> {
-    let mut ledger = FreeCapacity::of(state);
+    let mut free_capacity = FreeCapacity::of(state);
     if let Some(task) = succeeds {
-        ledger.release(task);
+        free_capacity.release(task);
     }
-    filter::judge(state, &ledger, &filter::TaskRequirements::on(state, service, node.info.id), node)
+    filter::check_node(state, &free_capacity, &filter::TaskRequirements::on(state, service, node.info.id), node)
 }

@@ -14,7 +14,7 @@ use crate::state::State;
 #[derive(Debug)]
 pub struct Placer<'a> {
     state: &'a State,
-    ledger: FreeCapacity,
+    free_capacity: FreeCapacity,
     /// Made when the first task is placed: most plans place none.
     order: Option<Order>,
     /// The node ranking for the most recently placed service.
@@ -28,30 +28,30 @@ pub struct Placer<'a> {
 impl<'a> Placer<'a> {
     /// `now` is the plan's cluster time.
     pub fn new(state: &'a State, now: Time) -> Placer<'a> {
-        Placer { state, ledger: FreeCapacity::at(state, now), order: None, candidates: None, refused: None }
+        Placer { state, free_capacity: FreeCapacity::at(state, now), order: None, candidates: None, refused: None }
     }
 
     /// The capacity left after this plan's placements.
-    pub fn ledger(&self) -> &FreeCapacity {
-        &self.ledger
+    pub fn free_capacity(&self) -> &FreeCapacity {
+        &self.free_capacity
     }
 
     /// Chooses a node other than `avoid` for one more task. Reserves nothing; call `take` for that.
     pub fn choose(&mut self, service: &Service, avoid: Option<NodeId>) -> Result<NodeId, Unplaceable> {
-        let order = self.order.get_or_insert_with(|| Order::of(self.state, &self.ledger));
+        let order = self.order.get_or_insert_with(|| Order::of(self.state, &self.free_capacity));
         if self.candidates.as_ref().is_none_or(|c| !c.is_of(service)) {
-            self.candidates = Some(Candidates::of(self.state, &self.ledger, order, service));
+            self.candidates = Some(Candidates::of(self.state, &self.free_capacity, order, service));
             self.refused = None;
         }
         // A plan only consumes capacity, so a service that did not fit before still does not.
         if let Some(why) = self.refused.as_ref().filter(|_| avoid.is_none()) {
             return Err(why.clone());
         }
-        let best = self.candidates.as_mut().and_then(|c| c.best(self.state, &self.ledger, order, avoid));
+        let best = self.candidates.as_mut().and_then(|c| c.best(self.state, &self.free_capacity, order, avoid));
         if let Some(node) = best {
             return Ok(node);
         }
-        let why = place(self.state, &self.ledger, service, avoid);
+        let why = place(self.state, &self.free_capacity, service, avoid);
         debug_assert!(why.is_err(), "{}: the search of all nodes finds {why:?}", service.key);
         if avoid.is_none() {
             self.refused = why.clone().err();
@@ -61,15 +61,15 @@ impl<'a> Placer<'a> {
 
     /// The plan marks this node as lost: nothing is placed there.
     pub fn lose(&mut self, node: NodeId) {
-        self.ledger.lose(node);
+        self.free_capacity.lose(node);
     }
 
     /// Reserves capacity on `node` for one task of the service.
     pub fn take(&mut self, node: NodeId, service: &Service) {
         let Some(host) = self.state.node(node) else { return };
-        let before = load(&self.ledger, host);
-        self.ledger.place(node, service);
-        let after = load(&self.ledger, host);
+        let before = load(&self.free_capacity, host);
+        self.free_capacity.place(node, service);
+        let after = load(&self.free_capacity, host);
         if let Some(order) = &mut self.order {
             order.moved(before, after);
         }

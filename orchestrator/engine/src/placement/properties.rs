@@ -165,7 +165,7 @@ proptest! {
         for (service, times, avoid, takes) in asked {
             let Some(service) = state.service(&key(service)) else { continue };
             for _ in 0..times {
-                let plain = place(&state, placer.ledger(), service, avoid.map(NodeId));
+                let plain = place(&state, placer.free_capacity(), service, avoid.map(NodeId));
                 let chosen = placer.choose(service, avoid.map(NodeId));
                 prop_assert_eq!(&chosen, &plain);
                 let Ok(node) = chosen else { break };

@@ -26,8 +26,8 @@ pub struct Spread {
 
 impl Spread {
     /// Counts the service's existing and planned tasks.
-    pub fn of(state: &State, ledger: &FreeCapacity, service: &Service) -> Spread {
-        let tasks = ledger.tasks_of(state, &service.key);
+    pub fn of(state: &State, free_capacity: &FreeCapacity, service: &Service) -> Spread {
+        let tasks = free_capacity.tasks_of(state, &service.key);
         let mut spread = Spread { tasks, groups: BTreeMap::new() };
         if !service.spec.placement.spread.is_empty() {
             for (id, count) in spread.tasks.clone() {
@@ -58,8 +58,8 @@ pub fn values(spec: &ServiceSpec, node: &Node) -> Vec<String> {
 }
 
 /// The node's score for one more task of the service.
-pub fn score(ledger: &FreeCapacity, spread: &Spread, service: &Service, node: &Node) -> Score {
-    let (share, tasks) = ledger.load(node);
+pub fn score(free_capacity: &FreeCapacity, spread: &Spread, service: &Service, node: &Node) -> Score {
+    let (share, tasks) = free_capacity.load(node);
     let here = spread.tasks.get(&node.info.id).copied().unwrap_or(0);
     (spread.shared(&values(&service.spec, node)), here, share, tasks)
 }

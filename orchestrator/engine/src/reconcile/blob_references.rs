@@ -24,13 +24,13 @@ impl BlobReferences {
     }
 
     pub(super) fn advance(&mut self, before: &State, after: &State) {
-        self.recount(State::tasks_moved(before, after), |task: &Task| {
+        self.recount(State::tasks_changed(before, after), |task: &Task| {
             task.container.files.iter().map(|file| file.digest.clone())
         });
-        self.recount(State::projects_moved(before, after), |project: &Project| {
+        self.recount(State::projects_changed(before, after), |project: &Project| {
             project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(digests)
         });
-        self.recount(State::services_moved(before, after), |service: &Service| {
+        self.recount(State::services_changed(before, after), |service: &Service| {
             service.rollout.iter().flat_map(|rollout| &rollout.from).flat_map(|from| digests(&from.spec))
         });
     }

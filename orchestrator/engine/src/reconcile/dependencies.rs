@@ -20,7 +20,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             }
             let Some(reason) = opens(draft.state, service, name, *dependency) else { continue };
             let change = Change::LatchGate { service: service.key.clone(), dependency: name.clone() };
-            draft.opened.insert((service.key.clone(), name.clone()));
+            draft.dependencies_met.insert((service.key.clone(), name.clone()));
             draft.change(change, vec![Requires::Service(service.key.clone(), service.modified)], reason);
         }
     }
@@ -47,12 +47,12 @@ pub fn is_condition_met(state: &State, target: &Service, condition: DependencyCo
     let set = SlotSet::of(state, target);
     let own = state.tasks_of(&target.key).filter(|t| t.is_wanted() && t.spec_hash == target.spec_hash);
     let slots: BTreeSet<Slot> =
-        own.filter(|t| set.contains(t.slot) && set.is_at_home(t) && met(t)).map(|t| t.slot).collect();
+        own.filter(|t| set.contains(t.slot) && set.includes_task(t) && met(t)).map(|t| t.slot).collect();
     // A global service with no eligible node never meets a condition.
     set.has_any() && slots.len() >= set.count() as usize
 }
 
 /// Whether all of the service's `depends_on` conditions are met, including those recorded by this plan.
 pub(super) fn may_start(draft: &Draft<'_>, service: &Service) -> bool {
-    service.unmet_dependencies().all(|(name, _)| draft.opened.contains(&(service.key.clone(), name.clone())))
+    service.unmet_dependencies().all(|(name, _)| draft.dependencies_met.contains(&(service.key.clone(), name.clone())))
 }

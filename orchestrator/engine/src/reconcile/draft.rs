@@ -1,4 +1,4 @@
-//! The plan under construction, shared by the reconcile passes.
+//! The plan under construction, shared by the reconcile passes. The parent module says who reads each of its sets.
 
 use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use proto::revision::Time;
@@ -21,11 +21,11 @@ pub(super) struct Draft<'a> {
     pub(super) now: Time,
     pub(super) placer: Placer<'a>,
     /// The (service, dependency) conditions that this plan records as met.
-    pub(super) opened: BTreeSet<(ServiceKey, ServiceName)>,
+    pub(super) dependencies_met: BTreeSet<(ServiceKey, ServiceName)>,
     /// Nodes that this plan marks up or down. Their tasks are handled by the next plan.
-    pub(super) marked: BTreeSet<NodeId>,
+    pub(super) liveness_changed: BTreeSet<NodeId>,
     /// Projects that this plan rolls back. Their services are handled by the next plan.
-    pub(super) turning: BTreeSet<ProjectName>,
+    pub(super) rolling_back: BTreeSet<ProjectName>,
     /// Services of which this plan stops a task for its lease or volume. The next plan handles their other tasks.
     pub(super) evicting: BTreeSet<ServiceKey>,
     pub(super) plan: Plan,
@@ -42,9 +42,9 @@ impl<'a> Draft<'a> {
             now,
             placer: Placer::new(state, now),
             evicting: BTreeSet::new(),
-            opened: BTreeSet::new(),
-            marked: BTreeSet::new(),
-            turning: BTreeSet::new(),
+            dependencies_met: BTreeSet::new(),
+            liveness_changed: BTreeSet::new(),
+            rolling_back: BTreeSet::new(),
             plan: Plan { base: state.revision(), ..Plan::default() },
         }
     }
@@ -68,12 +68,13 @@ impl<'a> Draft<'a> {
 
     /// The service's desired slots, without those on nodes that this plan marks up or down.
     pub(super) fn slot_set(&self, service: &Service) -> SlotSet {
-        SlotSet::of(self.state, service).without(&self.marked)
+        SlotSet::of(self.state, service).without(&self.liveness_changed)
     }
 
-    /// The node that a slot is tied to, by being global or by its volumes; `None` if any node will do.
-    pub(super) fn home(&self, service: &Service, set: &SlotSet, slot: Slot) -> Option<NodeId> {
-        set.home(slot).or_else(|| self.state.data_home(service, slot))
+    /// Returns the node that a slot must use, because the service is global or the slot's volumes are there. Returns
+    /// `None` if any node will do.
+    pub(super) fn required_node(&self, service: &Service, set: &SlotSet, slot: Slot) -> Option<NodeId> {
+        set.node_of(slot).or_else(|| self.state.volume_node(service, slot))
     }
 
     /// Chooses a node for one more task of a slot, or says why there is none. `avoid`: a node not to be chosen.
@@ -84,15 +85,16 @@ impl<'a> Draft<'a> {
         slot: Slot,
         avoid: Option<NodeId>,
     ) -> Result<NodeId, Unplaceable> {
-        match self.home(service, set, slot) {
-            Some(node) => placement::place_on(self.state, self.placer.ledger(), service, node),
+        match self.required_node(service, set, slot) {
+            Some(node) => placement::place_on(self.state, self.placer.free_capacity(), service, node),
             None => self.placer.choose(service, avoid),
         }
     }
 
-    /// Could a node take one more task of the slot?
+    /// Whether a node could take one more task of the slot.
     pub(super) fn can_place(&self, service: &Service, set: &SlotSet, slot: Slot) -> bool {
-        placement::place_slot(self.state, self.placer.ledger(), service, self.home(service, set, slot)).is_ok()
+        placement::place_slot(self.state, self.placer.free_capacity(), service, self.required_node(service, set, slot))
+            .is_ok()
     }
 
     pub(super) fn cannot_place(&mut self, service: &Service, slot: Slot, why: Unplaceable) {

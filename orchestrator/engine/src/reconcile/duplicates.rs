@@ -12,7 +12,7 @@ use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 
 pub(super) fn settle(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
-    if tasks.current.len() < 2 || tasks.current.iter().any(|t| draft.marked.contains(&t.node)) {
+    if tasks.current.len() < 2 || tasks.current.iter().any(|t| draft.liveness_changed.contains(&t.node)) {
         return;
     }
     let (state, now) = (draft.state, draft.now);

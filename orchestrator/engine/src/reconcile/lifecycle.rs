@@ -4,7 +4,7 @@ use proto::revision::Time;
 use proto::task_state::Phase;
 
 use super::draft::Draft;
-use super::slots::is_heard;
+use super::slots::is_on_live_node;
 use super::worklist::Worklist;
 use crate::model::{Lifecycle, Service, Task};
 use crate::plan::{Change, Requires};
@@ -41,7 +41,8 @@ pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
 fn has_stopping_dependants(state: &State, service: &Service) -> bool {
     let mut stopped = state.services_of(&service.key.project).filter(|other| other.is_stopped());
     stopped.any(|s| {
-        s.spec.depends_on.contains_key(&service.key.service) && state.tasks_of(&s.key).any(|t| is_heard(state, t))
+        s.spec.depends_on.contains_key(&service.key.service)
+            && state.tasks_of(&s.key).any(|t| is_on_live_node(state, t))
     })
 }
 

@@ -22,18 +22,18 @@ pub(super) fn pass(draft: &mut Draft<'_>, leases: &Leases, now: Time) {
     for node in draft.state.nodes() {
         let id = node.info.id;
         let requires = vec![Requires::Node(id, node.modified)];
-        match (node.is_up(), leases.is_kept(id, now)) {
+        match (node.is_up(), leases.is_valid(id, now)) {
             (true, false) => {
                 // First, so that a plan that is cut short never has the loss without the brake.
                 if let Some(reason) = &brake {
                     draft.change(Change::SetBrake { node: id, on: true }, requires.clone(), reason.clone());
                 }
-                draft.marked.insert(id);
+                draft.liveness_changed.insert(id);
                 draft.placer.lose(id);
                 draft.change(Change::MarkDown { node: id }, requires, Reason::LeaseExpired);
             }
             (false, true) => {
-                draft.marked.insert(id);
+                draft.liveness_changed.insert(id);
                 draft.change(Change::MarkUp { node: id }, requires, Reason::HeardAgain);
             }
             (false, false) if brake_end(node).is_some_and(|end| end <= now) => {
@@ -66,7 +66,7 @@ fn is_false_alarm(state: &State, leases: &Leases, now: Time) -> bool {
 /// Nodes that were cut off together count together, also if some have more time because the leader is new.
 fn is_silent(node: &Node, leases: &Leases, now: Time) -> bool {
     let soon = now.after_ms(LEASES_APART_MS);
-    !leases.is_kept(node.info.id, soon) || leases.is_overdue(node.info.id, soon)
+    !leases.is_valid(node.info.id, soon) || leases.is_overdue(node.info.id, soon)
 }
 
 /// How many of how many nodes it applies to, if that is more than half and at least two. Nodes that are drained, or were
@@ -88,10 +88,10 @@ fn brake_end(node: &Node) -> Option<Time> {
 
 /// The ends of leases, brakes, probations and `lost_after`. Includes the leases of nodes still marked down, since expiry
 /// cancels their pending `MarkUp`.
-pub(super) fn moments(state: &State, leases: &Leases, now: Time) -> impl Iterator<Item = Time> {
+pub(super) fn deadlines(state: &State, leases: &Leases, now: Time) -> impl Iterator<Item = Time> {
     let of_nodes = state
         .nodes()
-        .flat_map(|n| [leases.ends(n.info.id), brake_end(n), n.returned.map(|at| at.after_ms(PROBATION_MS))]);
+        .flat_map(|n| [leases.expires_at(n.info.id), brake_end(n), n.returned.map(|at| at.after_ms(PROBATION_MS))]);
     let lost = state.nodes().filter(|n| !n.is_up()).flat_map(|n| state.tasks_on(n.info.id));
     let of_tasks = lost.map(move |task| match failover::hold(state, state.service(&task.service)?, task, now)? {
         Hold::Until(at) => Some(at),

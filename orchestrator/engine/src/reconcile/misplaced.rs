@@ -9,24 +9,24 @@ use proto::id::Slot;
 use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, serves};
 use crate::model::{Service, Task};
-use crate::placement::filter::may_hold;
+use crate::placement::filter::check_eligible;
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 use crate::slot_set::SlotSet;
 
 pub(super) fn stop(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>) {
-    let takes_over = slots.values().flat_map(SlotTasks::at_home).any(|t| serves(draft.state, t));
+    let takes_over = slots.values().flat_map(SlotTasks::current_and_outdated).any(|t| serves(draft.state, t));
     for (slot, tasks) in slots {
         for task in &tasks.misplaced {
-            if draft.marked.contains(&task.node) || is_kept(draft, service, set, *slot, tasks, task) {
+            if draft.liveness_changed.contains(&task.node) || is_kept(draft, service, set, *slot, tasks, task) {
                 continue;
             }
             let Some(node) = draft.state.node(task.node) else { continue };
-            let because = match may_hold(&service.spec, node) {
+            let because = match check_eligible(&service.spec, node) {
                 Err(refusal) => refusal.to_string(),
                 Ok(()) if node.draining => format!("{} is being drained", node.info.hostname),
-                Ok(()) => match set.home(*slot).and_then(|home| draft.state.node(home)) {
-                    Some(home) => format!("slot {slot} is on {}", home.info.hostname),
+                Ok(()) => match set.node_of(*slot).and_then(|owner| draft.state.node(owner)) {
+                    Some(owner) => format!("slot {slot} is on {}", owner.info.hostname),
                     None => format!("no node has slot {slot}"),
                 },
             };
@@ -51,9 +51,9 @@ fn is_kept(
     tasks: &SlotTasks<'_>,
     task: &Task,
 ) -> bool {
-    let may_stay = draft.state.node(task.node).is_some_and(|n| may_hold(&service.spec, n).is_ok());
+    let may_stay = draft.state.node(task.node).is_some_and(|n| check_eligible(&service.spec, n).is_ok());
     let is_useful = serves(draft.state, task) && tasks.stop_first(service).is_none();
-    let is_awaited = set.contains(slot) && !tasks.at_home().any(|t| serves(draft.state, t));
+    let is_awaited = set.contains(slot) && !tasks.current_and_outdated().any(|t| serves(draft.state, t));
     if !(may_stay && is_useful && is_awaited) {
         return false;
     }

@@ -1,6 +1,27 @@
 //! The reconciler: compares desired with observed state in an ordered list of passes.
 //!
 //! Level-triggered: it reads State and never an event, so startup, failover and normal operation share one code path.
+//!
+//! # The order of the passes
+//! Every pass reads the same State, which does not show the changes that earlier passes have planned. A pass that
+//! makes part of State obsolete therefore says so in a set on `Draft`, and it must run before the passes that read
+//! that set:
+//!
+//! | set | written by | read by | what it prevents |
+//! |---|---|---|---|
+//! | `liveness_changed` | `liveness` | `fence`, `rollout`, `replicas` | acting on a node's old up or down status |
+//! | `evicting` | `fence`, `volumes` | `rollout`, `replicas`, `removal` | relying on a task that this plan stops |
+//! | `dependencies_met` | `dependencies` | `rollout`, `replicas` | waiting one more plan to start a service |
+//! | `rolling_back` | `rollout` | `replicas` | creating tasks from a spec that this plan replaces |
+//!
+//! The order matters in two more ways:
+//!
+//! - The passes share one `Placer`. `liveness` takes the nodes that it marks down out of it before any task is placed.
+//!   Each placement reserves capacity, so `rollout` gets scarce capacity before `replicas`.
+//! - A plan has a size limit, and the changes beyond it wait for the next plan. Lost nodes and expired leases come
+//!   first, and garbage collection comes last.
+//!
+//! `orphans`, `lifecycle`, `moves::refill` and `reap` use neither the sets nor the `Placer`.
 
 mod blob_references;
 mod dependencies;
@@ -11,12 +32,12 @@ mod lifecycle;
 mod liveness;
 mod misplaced;
 mod moves;
+mod orphans;
 mod reap;
 mod removal;
 mod replicas;
 mod rollout;
 mod slots;
-mod strangers;
 mod volumes;
 mod worklist;
 
@@ -47,7 +68,7 @@ pub fn reconcile_listed(work: &Worklist, leases: &Leases, now: Time) -> Plan {
     liveness::pass(&mut draft, leases, now);
     fence::pass(&mut draft);
     volumes::pass(&mut draft);
-    strangers::pass(&mut draft);
+    orphans::pass(&mut draft);
     dependencies::pass(&mut draft);
     rollout::pass(&mut draft, now);
     replicas::pass(&mut draft);
@@ -66,9 +87,9 @@ pub fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> 
 pub fn next_deadline_listed(work: &Worklist, leases: &Leases, now: Time) -> Option<Time> {
     let state = &work.state;
     let one_off = lifecycle::next_deadline(work, now);
-    let others = fence::moments(work).chain(volumes::moments(state)).chain(moves::moments(work));
+    let others = fence::deadlines(work).chain(volumes::deadlines(state)).chain(moves::deadlines(work));
     let hosts = others.filter(|at| *at > now).min();
-    let lease = liveness::moments(state, leases, now).filter(|at| *at > now).min();
+    let lease = liveness::deadlines(state, leases, now).filter(|at| *at > now).min();
     let rollout = rollout::next_deadline(work, now);
     let reap = reap::next_deadline(work, now);
     let address = state.nodes().filter_map(|n| address_free_at(state, n, now)).min();

@@ -17,9 +17,9 @@ use crate::{placement, rebalance};
 /// Called by `replicas` for each replicated service. Slots with an outdated task are left to `rollout`.
 pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>) {
     let state = draft.state;
-    let mut turns = None;
+    let mut budget = None;
     for (_, tasks) in slots.iter().filter(|(slot, t)| slot.0 <= service.spec.replicas && t.outdated.is_empty()) {
-        let Some(task) = tasks.current.first().filter(|t| !draft.marked.contains(&t.node)) else { continue };
+        let Some(task) = tasks.current.first().filter(|t| !draft.liveness_changed.contains(&t.node)) else { continue };
         let Some(reason) = cause(state, service, task) else { continue };
         let target = task.move_to.filter(|_| reason == Reason::Rebalancing);
         if let Some(next) = tasks.current.iter().find(|t| cause(state, service, t).is_none()) {
@@ -28,17 +28,17 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
             }
             continue;
         }
-        let turns = turns.get_or_insert_with(|| free_turns(state, service, slots, draft.now));
-        if *turns == 0 && task.is_satisfied() {
+        let budget = budget.get_or_insert_with(|| move_budget(state, service, slots, draft.now));
+        if *budget == 0 && task.is_satisfied() {
             continue;
         }
         let placed = match target {
-            Some(node) => placement::place_on(state, draft.placer.ledger(), service, node),
+            Some(node) => placement::place_on(state, draft.placer.free_capacity(), service, node),
             None => draft.placer.choose(service, Some(task.node)),
         };
         match placed {
             Ok(node) => {
-                *turns = turns.saturating_sub(1);
+                *budget = budget.saturating_sub(1);
                 draft.placer.take(node, service);
                 let mut requires = draft.requires_node(service, node);
                 requires.push(Requires::Task(task.id, task.modified));
@@ -62,7 +62,7 @@ fn drain_ms(service: &Service, slots: &Slots<'_>, task: &Task) -> u64 {
 }
 
 /// How many more slots may begin to move now. If the service stops first, every slot that does not serve takes a turn.
-fn free_turns(state: &State, service: &Service, slots: &Slots<'_>, now: Time) -> usize {
+fn move_budget(state: &State, service: &Service, slots: &Slots<'_>, now: Time) -> usize {
     let policy = service.policy();
     let done = |task: &Task| done_at(service, task, false).filter(|at| *at <= now);
     let last = slots.values().flat_map(|s| &s.current).filter_map(|t| done(t)).max();
@@ -95,7 +95,7 @@ pub(super) fn refill(draft: &mut Draft<'_>) {
 }
 
 /// When refills are due, and when `monitor` and `delay` end in services that have a task to move.
-pub(super) fn moments(work: &Worklist) -> impl Iterator<Item = Time> {
+pub(super) fn deadlines(work: &Worklist) -> impl Iterator<Item = Time> {
     let state = &work.state;
     let drained = state.nodes().filter(|n| n.draining).flat_map(|n| state.tasks_on(n.info.id));
     let keys: BTreeSet<&ServiceKey> =

@@ -21,7 +21,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         if draft.is_full() {
             return;
         }
-        if draft.turning.contains(&service.key.project) || draft.evicting.contains(&service.key) {
+        if draft.rolling_back.contains(&service.key.project) || draft.evicting.contains(&service.key) {
             continue;
         }
         let set = draft.slot_set(service);
@@ -77,7 +77,7 @@ fn settle_slot(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Sl
 /// Reschedules a task from a lost node, unless its volumes are there: it must not restart with empty ones.
 fn replace_lost(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Slot, tasks: &SlotTasks<'_>) {
     let Some(lost) = tasks.lost.last() else { return };
-    if draft.state.is_bound(service, lost) || lost.is_complete() || draft.marked.contains(&lost.node) {
+    if draft.state.is_bound(service, lost) || lost.is_complete() || draft.liveness_changed.contains(&lost.node) {
         return;
     }
     if failover::hold(draft.state, service, lost, draft.now).is_none() {

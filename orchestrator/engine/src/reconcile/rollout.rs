@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 
 use super::dependencies::may_start;
 use super::draft::Draft;
-use super::slots::{SlotTasks, Slots, done_at, is_heard, overdue_at, serves, slots};
+use super::slots::{SlotTasks, Slots, done_at, is_on_live_node, overdue_at, serves, slots};
 use super::worklist::Worklist;
 use crate::failover;
 use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
@@ -30,39 +30,39 @@ use crate::plan::{Change, Requires, Unplaceable};
 use crate::reason::Reason;
 use crate::slot_set::SlotSet;
 use crate::state::State;
-use crate::words::exit_words;
+use crate::words::describe_exit;
 
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     let state = draft.state;
-    for service in draft.work.services().filter(|s| is_of_interest(s)) {
+    for service in draft.work.services().filter(|s| has_unfinished_rollout(s)) {
         // Once this plan rolls a project back, skip its services: their specs are about to change.
-        let turns = |draft: &Draft<'_>| draft.turning.contains(&service.key.project);
-        if turns(draft) || draft.evicting.contains(&service.key) {
+        let rolls_back = |draft: &Draft<'_>| draft.rolling_back.contains(&service.key.project);
+        if rolls_back(draft) || draft.evicting.contains(&service.key) {
             continue;
         }
         let set = draft.slot_set(service);
         let slots = slots(state, service, &set);
-        if judge(draft, service, &set, &slots, now) && !turns(draft) {
+        if check_failures(draft, service, &set, &slots, now) && !rolls_back(draft) {
             advance(draft, service, &set, &slots, now);
         }
     }
 }
 
 /// Whether the service has an unfinished rollout. Otherwise it has no outdated tasks.
-fn is_of_interest(service: &Service) -> bool {
+fn has_unfinished_rollout(service: &Service) -> bool {
     service.is_active() && service.rollout.as_ref().is_some_and(|r| !r.is_done())
 }
 
 // --- Failures ---
 
 /// Records failed slots, and applies the failure action if there are too many. Returns true if the rollout may advance.
-fn judge(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) -> bool {
+fn check_failures(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) -> bool {
     let Some(rollout) = service.rollout.as_ref().filter(|r| r.is_running()) else { return true };
     let before = draft.plan.changes.len();
     for slot in set.iter() {
         if !rollout.failed.contains_key(&slot) {
-            let home = draft.home(service, set, slot);
-            judge_slot(draft, service, rollout, (slot, home), slots.get(&slot), now);
+            let required_node = draft.required_node(service, set, slot);
+            check_slot(draft, service, rollout, (slot, required_node), slots.get(&slot), now);
         }
     }
     if draft.plan.changes.len() > before {
@@ -72,22 +72,25 @@ fn judge(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<
     let failed = count(rollout.failed.keys().filter(|s| set.contains(**s)).count());
     let per_mille = u64::from(service.policy().max_failures_per_mille);
     let allowed = count((per_mille * u64::from(set.count()) / 1000) as usize);
-    let Some(mut change) = consequence(service, rollout).filter(|_| failed > allowed) else { return true };
-    if matches!(change, Change::RollBack { .. }) && slots.values().flat_map(|s| &s.current).any(|t| is_at_work(t)) {
+    let Some(mut change) = failure_action(service, rollout).filter(|_| failed > allowed) else { return true };
+    if matches!(change, Change::RollBack { .. })
+        && slots.values().flat_map(|s| &s.current).any(|t| may_be_initializing_data(t))
+    {
         change = Change::PauseRollout { service: service.key.clone() };
     }
-    if matches!(change, Change::RollBack { .. }) && !draft.turning.insert(service.key.project.clone()) {
+    if matches!(change, Change::RollBack { .. }) && !draft.rolling_back.insert(service.key.project.clone()) {
         return false;
     }
     draft.change(change, requires(service, &[]), Reason::TooManyFailed { failed, allowed });
     false
 }
 
-fn judge_slot(
+/// Marks the slot as failed if its new task has failed, or was not ready or not placed in time.
+fn check_slot(
     draft: &mut Draft<'_>,
     service: &Service,
     rollout: &Rollout,
-    (slot, home): (Slot, Option<NodeId>),
+    (slot, required_node): (Slot, Option<NodeId>),
     tasks: Option<&SlotTasks<'_>>,
     now: Time,
 ) {
@@ -105,23 +108,23 @@ fn judge_slot(
         }
         // A task that a rollback returns to may have exited earlier and will never be restarted.
         if service.gave_up(task) {
-            let change = fail(Some(task), exit_words(&task.status));
+            let change = fail(Some(task), describe_exit(&task.status));
             draft.change(change, requires(service, &[task]), Reason::NewTaskFailed);
             return;
         }
         if overdue_at(service, task).is_some_and(|at| at <= now) {
-            let said = match task.status.message.as_str() {
+            let cause = match task.status.message.as_str() {
                 "" => "it was started and is not ready",
                 message => message,
             };
             let ms = service.ready_within_ms();
-            draft.change(fail(Some(task), said.to_owned()), requires(service, &[task]), Reason::NotReadyInTime { ms });
+            draft.change(fail(Some(task), cause.to_owned()), requires(service, &[task]), Reason::NotReadyInTime { ms });
             return;
         }
     }
     let ms = service.policy().deadline_ms;
     if rollout.unplaced.get(&slot).is_some_and(|since| since.after_ms(ms) <= now) {
-        let why = placement::place_slot(draft.state, draft.placer.ledger(), service, home).err();
+        let why = placement::place_slot(draft.state, draft.placer.free_capacity(), service, required_node).err();
         let cause = why.map_or_else(|| "no node could hold it".to_owned(), |why| why.to_string());
         draft.change(fail(None, cause), requires(service, &[]), Reason::NotPlacedInTime { ms });
     }
@@ -129,12 +132,12 @@ fn judge_slot(
 
 /// Whether a running, never-ready task writes persistent data. It may be in an import or recovery that a rollback would
 /// interrupt, so the rollout pauses for an operator instead.
-fn is_at_work(task: &Task) -> bool {
+fn may_be_initializing_data(task: &Task) -> bool {
     task.status.phase == Phase::Running && !task.was_ready && task.written().is_some()
 }
 
-/// The change to make when too many slots have failed; `None` to continue.
-fn consequence(service: &Service, rollout: &Rollout) -> Option<Change> {
+/// Returns the change that `failure_action` in the manifest asks for, or `None` if the rollout is to continue.
+fn failure_action(service: &Service, rollout: &Rollout) -> Option<Change> {
     let key = service.key.clone();
     match (service.policy().on_failure, &rollout.from) {
         (FailureAction::Continue, _) => None,
@@ -148,16 +151,16 @@ fn consequence(service: &Service, rollout: &Rollout) -> Option<Change> {
 
 fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) {
     let before = draft.plan.changes.len();
-    let mut turns = RolloutBudget::of(service, set, slots, now);
+    let mut budget = RolloutBudget::of(service, set, slots, now);
     let open = may_start(draft, service);
-    if !turns.is_paused {
+    if !budget.is_paused {
         stop_on_lost_nodes(draft, service, set, slots);
     }
     for slot in set.iter() {
         let Some(tasks) = slots.get(&slot) else { continue };
         start_prepared(draft, service, tasks);
         // If this plan marks the task's node up or down, leave the task to the next plan.
-        if let Some(done) = tasks.done(service, now).filter(|t| !draft.marked.contains(&t.node)) {
+        if let Some(done) = tasks.done(service, now).filter(|t| !draft.liveness_changed.contains(&t.node)) {
             stop_for(draft, service, tasks, done, now);
             continue;
         }
@@ -165,7 +168,7 @@ fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slot
         free_volumes(draft, service, tasks);
         match tasks.current.last() {
             Some(current) => hand_over(draft, service, slots, slot, tasks, current),
-            None if open => begin(draft, service, (slot, set), tasks, &mut turns),
+            None if open => begin(draft, service, (slot, set), tasks, &mut budget),
             None => {}
         }
     }
@@ -190,7 +193,7 @@ impl RolloutBudget {
             let is_begun = !tasks.current.is_empty() || tasks.began_elsewhere(service) || is_handing_over;
             is_begun && tasks.done(service, now).is_none() && !failed(slot)
         };
-        let changing = slots.iter().filter(|(slot, _)| set.knows(**slot)).filter(in_change).count();
+        let changing = slots.iter().filter(|(slot, _)| set.contains_even_if_down(**slot)).filter(in_change).count();
         let parallelism = if policy.parallelism == 0 { usize::MAX } else { policy.parallelism as usize };
         let is_paused = rollout.is_some_and(|r| matches!(r.state, RolloutState::Paused { .. }));
         let waits = is_paused || delayed_until(service, slots, now).is_some_and(|at| at > now);
@@ -211,7 +214,12 @@ fn stop_on_lost_nodes(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, s
     for (_, tasks) in slots.iter().filter(|(slot, _)| set.is_global() && !set.contains(**slot)) {
         // Stop prepared tasks too: nothing would start them after the rollout has ended.
         let prepared = tasks.lost.iter().filter(|t| t.is_prepared_only());
-        for old in tasks.outdated.iter().chain(prepared).filter(|t| !draft.marked.contains(&t.node)).collect::<Vec<_>>()
+        for old in tasks
+            .outdated
+            .iter()
+            .chain(prepared)
+            .filter(|t| !draft.liveness_changed.contains(&t.node))
+            .collect::<Vec<_>>()
         {
             stop(draft, service, old, None, Reason::NodeLost { node: old.node });
         }
@@ -223,7 +231,8 @@ fn start_prepared(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_
     let Some(task) = tasks.current.last().filter(|t| t.is_prepared_only()) else { return };
     let mut others = tasks.outdated.iter().chain(&tasks.stopping).chain(&tasks.lost).filter(|t| !t.fenced_off);
     // A node that this plan marks may be coming back up, so its tasks count as conflicts for now.
-    let collides = others.any(|t| t.node == task.node || is_heard(draft.state, t) || draft.marked.contains(&t.node));
+    let collides = others
+        .any(|t| t.node == task.node || is_on_live_node(draft.state, t) || draft.liveness_changed.contains(&t.node));
     if !collides {
         draft.change(Change::RunTask { task: task.id }, requires(service, &[task]), Reason::PredecessorStopped);
     }
@@ -233,17 +242,17 @@ fn start_prepared(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_
 /// still possible, so that it is not run again against newer data.
 fn stop_for(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>, done: &Task, now: Time) {
     for old in &tasks.outdated {
-        if !old.is_complete() || is_release_through(draft.state, service, now) {
+        if !old.is_complete() || is_release_finished(draft.state, service, now) {
             stop(draft, service, old, Some(done), Reason::Superseded { by: done.id });
         }
     }
 }
 
 /// Whether all services updated by the same release have finished all their slots.
-fn is_release_through(state: &State, service: &Service, now: Time) -> bool {
+fn is_release_finished(state: &State, service: &Service, now: Time) -> bool {
     let release = |s: &Service| s.rollout.as_ref().filter(|r| r.back.is_none()).map(|r| r.release);
     let mut with_it =
-        state.services_of(&service.key.project).filter(|s| is_of_interest(s) && release(s) == release(service));
+        state.services_of(&service.key.project).filter(|s| has_unfinished_rollout(s) && release(s) == release(service));
     release(service).is_none()
         || with_it.all(|other| {
             let set = SlotSet::of(state, other);
@@ -303,7 +312,7 @@ fn begin(
     service: &Service,
     slot: (Slot, &SlotSet),
     tasks: &SlotTasks<'_>,
-    turns: &mut RolloutBudget,
+    budget: &mut RolloutBudget,
 ) {
     let is_held = |old: &&Task| failover::hold(draft.state, service, old, draft.now).is_some();
     if tasks.outdated.is_empty() || tasks.outdated.iter().all(is_held) {
@@ -312,8 +321,8 @@ fn begin(
     let served = tasks.served_by(draft.state);
     // A slot served by a misplaced task also waits for its turn, unless a misplaced task already has the new spec.
     let is_served_elsewhere = tasks.misplaced.iter().any(|t| serves(draft.state, t)) && !tasks.began_elsewhere(service);
-    let needs_turn = served.is_some() || is_served_elsewhere;
-    if needs_turn && turns.free == 0 {
+    let needs_budget = served.is_some() || is_served_elsewhere;
+    if needs_budget && budget.free == 0 {
         return;
     }
     let before = draft.plan.changes.len();
@@ -322,19 +331,19 @@ fn begin(
     // A completed task conflicts with nothing, and is kept as the record that the job ran.
     let has_ended = keeps.is_some_and(|t| t.is_complete()) && draft.can_place(service, slot.1, slot.0);
     match (tasks.stop_first(service), keeps) {
-        (None, _) => start_beside(draft, service, slot, turns),
-        (Some(_), Some(_)) if has_ended => start_beside(draft, service, slot, turns),
-        (Some(because), Some(old)) => prepare(draft, service, slot, old, because, turns),
+        (None, _) => start_beside(draft, service, slot, budget),
+        (Some(_), Some(_)) if has_ended => start_beside(draft, service, slot, budget),
+        (Some(because), Some(old)) => prepare(draft, service, slot, old, because, budget),
         (Some(_), None) => {}
     }
     // A failed slot that is still unschedulable does not use up the budget.
     let is_failed = service.rollout.as_ref().is_some_and(|r| r.failed.contains_key(&slot.0));
-    if needs_turn && !(is_failed && draft.plan.changes.len() == before) {
-        turns.free = turns.free.saturating_sub(1);
+    if needs_budget && !(is_failed && draft.plan.changes.len() == before) {
+        budget.free = budget.free.saturating_sub(1);
     }
 }
 
-fn start_beside(draft: &mut Draft<'_>, service: &Service, (slot, set): (Slot, &SlotSet), turns: &RolloutBudget) {
+fn start_beside(draft: &mut Draft<'_>, service: &Service, (slot, set): (Slot, &SlotSet), budget: &RolloutBudget) {
     if draft.is_full() {
         return;
     }
@@ -345,7 +354,7 @@ fn start_beside(draft: &mut Draft<'_>, service: &Service, (slot, set): (Slot, &S
             let requires = draft.requires_node(service, node);
             draft.change(change, requires, Reason::SpecChanged);
         }
-        Err(why) => hold(draft, service, slot, why, turns),
+        Err(why) => hold(draft, service, slot, why, budget),
     }
 }
 
@@ -355,9 +364,15 @@ fn prepare(
     (slot, set): (Slot, &SlotSet),
     old: &Task,
     because: StopFirst,
-    turns: &RolloutBudget,
+    budget: &RolloutBudget,
 ) {
-    match placement::succeed(draft.state, draft.placer.ledger(), service, old, draft.home(service, set, slot)) {
+    match placement::place_replacement(
+        draft.state,
+        draft.placer.free_capacity(),
+        service,
+        old,
+        draft.required_node(service, set, slot),
+    ) {
         // Older agents cannot prepare a task, so stop the old one right away.
         Ok(node) if !can_prepare(draft.state, node) => {
             stop(draft, service, old, None, Reason::SpecChangedStopFirst);
@@ -367,10 +382,10 @@ fn prepare(
             let change = Change::PrepareTask { service: service.key.clone(), slot, node, succeeds: old.id };
             let mut requires = draft.requires_node(service, node);
             requires.push(Requires::Task(old.id, old.modified));
-            let told = Some(Reason::Prepares { because }).filter(|reason| reason.version() <= draft.state.version());
-            draft.change(change, requires, told.unwrap_or(Reason::Prepares { because: StopFirst::Asked }));
+            let reason = Some(Reason::Prepares { because }).filter(|reason| reason.version() <= draft.state.version());
+            draft.change(change, requires, reason.unwrap_or(Reason::Prepares { because: StopFirst::Asked }));
         }
-        Err(why) => hold(draft, service, slot, why, turns),
+        Err(why) => hold(draft, service, slot, why, budget),
     }
 }
 
@@ -379,11 +394,11 @@ fn can_prepare(state: &State, node: NodeId) -> bool {
 }
 
 /// Reports the slot as unschedulable and starts its deadline, unless a node is down and may come back.
-fn hold(draft: &mut Draft<'_>, service: &Service, slot: Slot, why: Unplaceable, turns: &RolloutBudget) {
+fn hold(draft: &mut Draft<'_>, service: &Service, slot: Slot, why: Unplaceable, budget: &RolloutBudget) {
     draft.cannot_place(service, slot, why);
-    let all_heard = draft.marked.is_empty() && draft.state.nodes().all(|n| n.is_up());
+    let all_nodes_up = draft.liveness_changed.is_empty() && draft.state.nodes().all(|n| n.is_up());
     let counts = service.rollout.as_ref().is_some_and(|r| r.is_running() && !r.unplaced.contains_key(&slot));
-    if counts && all_heard && !turns.is_paused {
+    if counts && all_nodes_up && !budget.is_paused {
         let change = Change::HoldSlot { service: service.key.clone(), slot };
         draft.change(change, requires(service, &[]), Reason::NoNodeNow);
     }
@@ -393,7 +408,7 @@ fn hold(draft: &mut Draft<'_>, service: &Service, slot: Slot, why: Unplaceable, 
 fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) {
     let Some(rollout) = service.rollout.as_ref().filter(|r| !r.is_done()) else { return };
     // The set of live nodes is changing, so decide in the next plan.
-    if !draft.marked.is_empty() {
+    if !draft.liveness_changed.is_empty() {
         return;
     }
     let (mut done, mut undone, mut failed, mut without_node) = (0, 0, 0, 0);
@@ -422,7 +437,7 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
 
 /// Asks a task to stop. It drains first if it is receiving traffic and another task takes over.
 fn stop(draft: &mut Draft<'_>, service: &Service, old: &Task, takes_over: Option<&Task>, reason: Reason) {
-    let is_answered = old.status.is_ready() && is_heard(draft.state, old);
+    let is_answered = old.status.is_ready() && is_on_live_node(draft.state, old);
     let drain_ms = if is_answered && takes_over.is_some() { service.spec.drain_ms } else { 0 };
     let mut tasks = vec![old];
     tasks.extend(takes_over);
@@ -436,19 +451,19 @@ fn requires(service: &Service, tasks: &[&Task]) -> Vec<Requires> {
 
 /// The next time that a monitor period, delay or deadline of any rollout ends.
 pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
-    let (state, services) = (&work.state, work.services().filter(|s| is_of_interest(s)));
-    services.flat_map(|s| moments(state, s, now)).filter(|at| *at > now).min()
+    let (state, services) = (&work.state, work.services().filter(|s| has_unfinished_rollout(s)));
+    services.flat_map(|s| deadlines(state, s, now)).filter(|at| *at > now).min()
 }
 
-fn moments(state: &State, service: &Service, now: Time) -> BTreeSet<Time> {
+fn deadlines(state: &State, service: &Service, now: Time) -> BTreeSet<Time> {
     let slots = slots(state, service, &SlotSet::of(state, service));
-    let mut moments = BTreeSet::new();
+    let mut deadlines = BTreeSet::new();
     for (task, is_job) in slots.values().flat_map(|s| s.current.iter().map(|t| (*t, s.is_job))) {
-        moments.extend(done_at(service, task, is_job));
-        moments.extend(overdue_at(service, task));
+        deadlines.extend(done_at(service, task, is_job));
+        deadlines.extend(overdue_at(service, task));
     }
-    moments.extend(delayed_until(service, &slots, now));
+    deadlines.extend(delayed_until(service, &slots, now));
     let held = service.rollout.iter().flat_map(|r| r.unplaced.values());
-    moments.extend(held.map(|since| since.after_ms(service.policy().deadline_ms)));
-    moments
+    deadlines.extend(held.map(|since| since.after_ms(service.policy().deadline_ms)));
+    deadlines
 }

@@ -35,11 +35,11 @@ pub(super) fn slots<'a>(state: &'a State, service: &'a Service, set: &SlotSet) -
         let slot = slots.entry(task.slot).or_default();
         if !task.is_wanted() {
             slot.stopping.push(task);
-        } else if set.is_global() && !set.is_at_home(task) {
+        } else if set.is_global() && !set.includes_task(task) {
             slot.misplaced.push(task);
         } else if task.spec_hash != service.spec_hash {
             slot.outdated.push(task);
-        } else if is_heard(state, task) {
+        } else if is_on_live_node(state, task) {
             slot.current.push(task);
         } else {
             slot.lost.push(task);
@@ -60,13 +60,13 @@ fn is_job(state: &State, service: &Service) -> bool {
 }
 
 /// Whether the task's node is up.
-pub(super) fn is_heard(state: &State, task: &Task) -> bool {
+pub(super) fn is_on_live_node(state: &State, task: &Task) -> bool {
     state.node(task.node).is_some_and(|n| n.is_up())
 }
 
 /// Whether the task is complete, or ready on a node that is up.
 pub(super) fn serves(state: &State, task: &Task) -> bool {
-    task.is_wanted() && task.is_complete() || task.is_satisfied() && is_heard(state, task)
+    task.is_wanted() && task.is_complete() || task.is_satisfied() && is_on_live_node(state, task)
 }
 
 /// When a new task counts as updated: on completion or, unless `is_job`, after staying ready for the monitor period.
@@ -99,7 +99,7 @@ impl<'a> SlotTasks<'a> {
     }
 
     /// The slot's current and outdated tasks, excluding lost, misplaced and stopping ones.
-    pub(super) fn at_home(&self) -> impl Iterator<Item = &'a Task> {
+    pub(super) fn current_and_outdated(&self) -> impl Iterator<Item = &'a Task> {
         self.current.iter().chain(&self.outdated).copied()
     }
 

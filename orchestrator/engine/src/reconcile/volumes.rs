@@ -37,6 +37,6 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     }
 }
 
-pub(super) fn moments(state: &State) -> impl Iterator<Item = Time> {
+pub(super) fn deadlines(state: &State) -> impl Iterator<Item = Time> {
     state.volumes().filter_map(|volume| volume.locked_until)
 }

@@ -37,10 +37,10 @@ impl Worklist {
     pub fn advance(&mut self, state: &State) {
         let before = std::mem::replace(&mut self.state, state.clone());
         self.blob_references.advance(&before, state);
-        let nodes = State::nodes_moved(&before, state).filter(|[old, new]| keeps_tasks(*old) != keeps_tasks(*new));
+        let nodes = State::nodes_changed(&before, state).filter(|[old, new]| keeps_tasks(*old) != keeps_tasks(*new));
         let on_nodes = nodes.flatten().flatten().flat_map(|node| state.tasks_on(node.info.id));
-        let tasks = State::tasks_moved(&before, state).flatten().flatten().chain(on_nodes);
-        let services = State::services_moved(&before, state).flatten().flatten();
+        let tasks = State::tasks_changed(&before, state).flatten().flatten().chain(on_nodes);
+        let services = State::services_changed(&before, state).flatten().flatten();
         let concerned: BTreeSet<&ServiceKey> = tasks.map(|t| &t.service).chain(services.map(|s| &s.key)).collect();
         for key in concerned {
             match state.service(key).filter(|service| !is_settled(state, service)) {

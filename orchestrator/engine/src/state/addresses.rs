@@ -14,8 +14,8 @@ pub(crate) fn free_addresses<'a>(state: &'a State, node: &Node, now: Time) -> im
     let start = if hosts.contains(&(node.last_host + 1)) { node.last_host + 1 } else { hosts.start };
     (start..hosts.end).chain(hosts.start..start).filter_map(move |host| {
         let address = IpAddr::V4(Ipv4Addr::from(host));
-        let rests = state.resting.get(&address).is_some_and(|until| *until > now);
-        (!rests && !state.by_address.contains_key(&address)).then_some((address, host))
+        let is_cooling_down = state.address_cooldowns.get(&address).is_some_and(|until| *until > now);
+        (!is_cooling_down && !state.by_address.contains_key(&address)).then_some((address, host))
     })
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn has_free_address(state: &State, node: &Node, given: usize, now: Ti
     // Fast path: each task has one address, so counting is enough unless the subnet is nearly full.
     let hosts = task_hosts(&node.network);
     let taken = state.usage.get(&node.info.id).map_or(0, |u| u.tasks as usize);
-    given + taken + state.resting.len() < hosts.len() || free_addresses(state, node, now).nth(given).is_some()
+    given + taken + state.address_cooldowns.len() < hosts.len() || free_addresses(state, node, now).nth(given).is_some()
 }
 
 /// When a full subnet's first address leaves its cool-down; `None` if one is free or none is cooling down.
@@ -34,5 +34,5 @@ pub(crate) fn address_free_at(state: &State, node: &Node, now: Time) -> Option<T
     }
     let hosts = task_hosts(&node.network);
     let (first, last) = (IpAddr::V4(hosts.start.into()), IpAddr::V4((hosts.end - 1).into()));
-    state.resting.range(first..=last).map(|(_, until)| *until).filter(|until| *until > now).min()
+    state.address_cooldowns.range(first..=last).map(|(_, until)| *until).filter(|until| *until > now).min()
 }

@@ -49,7 +49,7 @@ impl State {
             of_all(tasks),
             of_all(self.nodes()),
             of_all(self.volumes()),
-            of_all(self.resting.iter()),
+            of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),
             of_all(self.tokens()),
             of_all(self.identities()),

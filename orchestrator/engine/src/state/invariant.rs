@@ -13,24 +13,24 @@ use crate::model::Usage;
 /// Describes each violated invariant.
 pub fn violations(state: &State) -> Vec<String> {
     let mut found = Vec::new();
-    tasks_belong(state, &mut found);
+    tasks_have_owners(state, &mut found);
     slots_hold_at_most_one_task_of_a_spec(state, &mut found);
     addresses_are_unique_and_of_the_node(state, &mut found);
     service_addresses_are_unique(state, &mut found);
     indexes_match(state, &mut found);
     host_ports_are_unique(state, &mut found);
-    services_belong(state, &mut found);
+    services_have_projects(state, &mut found);
     histories_are_bounded(state, &mut found);
     nothing_is_from_the_future(state, &mut found);
     rollouts_are_sound(state, &mut found);
-    what_is_sealed_opens(state, &mut found);
+    sealed_data_has_a_key(state, &mut found);
     labels_are_within_limits(state, &mut found);
-    who_was_removed_stays_away(state, &mut found);
+    removed_members_are_absent(state, &mut found);
     found.extend(state.audit.violations());
     found
 }
 
-fn tasks_belong(state: &State, found: &mut Vec<String>) {
+fn tasks_have_owners(state: &State, found: &mut Vec<String>) {
     for task in state.tasks() {
         if state.node(task.node).is_none() {
             found.push(format!("{} is on unknown node {}", task.id, task.node));
@@ -112,7 +112,7 @@ fn host_ports_are_unique(state: &State, found: &mut Vec<String>) {
     }
 }
 
-fn services_belong(state: &State, found: &mut Vec<String>) {
+fn services_have_projects(state: &State, found: &mut Vec<String>) {
     for service in state.services() {
         if state.project(&service.key.project).is_none() {
             found.push(format!("{} has no project", service.key));
@@ -150,7 +150,7 @@ fn nothing_is_from_the_future(state: &State, found: &mut Vec<String>) {
 }
 
 /// Checks, by key id, that nothing is encrypted with a retired key.
-fn what_is_sealed_opens(state: &State, found: &mut Vec<String>) {
+fn sealed_data_has_a_key(state: &State, found: &mut Vec<String>) {
     for key in &state.sealing.retired {
         if let Some(part) = state.sealed_with(key).next() {
             found.push(format!("{part:?} is sealed with key {key}, which is retired"));
@@ -178,7 +178,7 @@ fn labels_are_within_limits(state: &State, found: &mut Vec<String>) {
     }
 }
 
-fn who_was_removed_stays_away(state: &State, found: &mut Vec<String>) {
+fn removed_members_are_absent(state: &State, found: &mut Vec<String>) {
     if state.removed_servers.len() > REMOVED_SERVERS_KEPT {
         found.push(format!("{} servers that were removed are remembered", state.removed_servers.len()));
     }

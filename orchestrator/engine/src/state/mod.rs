@@ -53,7 +53,8 @@ pub struct State {
     pub(crate) nodes: OrdMap<NodeId, Arc<Node>>,
     pub(crate) volumes: OrdMap<VolumeKey, Arc<Volume>>,
     pub(crate) blobs: OrdMap<BlobDigest, Arc<Blob>>,
-    pub(crate) resting: OrdMap<IpAddr, Time>,
+    /// When each released task address may be allocated again.
+    pub(crate) address_cooldowns: OrdMap<IpAddr, Time>,
     pub(crate) clients: Clients,
     pub(crate) events: Vector<Arc<Event>>,
     /// The total number of events ever recorded; 0 in a State written before they were counted.
@@ -62,8 +63,8 @@ pub struct State {
     pub(crate) authority: Option<Arc<Authority>>,
     pub(crate) tokens: OrdMap<u64, Arc<Token>>,
     pub(crate) identities: OrdMap<Subject, Arc<Identity>>,
-    /// Nodes whose identity was revoked: they may come back with another key.
-    pub(crate) pardoned: OrdSet<NodeId>,
+    /// The nodes whose identity was revoked. They may enrol again with another key.
+    pub(crate) revoked_nodes: OrdSet<NodeId>,
     pub(crate) audit: Audit,
     pub(crate) servers: OrdMap<ServerId, Arc<Server>>,
     /// The ids of removed servers, oldest first. They can never rejoin.
@@ -100,7 +101,7 @@ impl State {
             nodes: OrdMap::new(),
             volumes: OrdMap::new(),
             blobs: OrdMap::new(),
-            resting: OrdMap::new(),
+            address_cooldowns: OrdMap::new(),
             clients: Clients::default(),
             events: Vector::new(),
             events_made: 0,
@@ -108,7 +109,7 @@ impl State {
             authority: None,
             tokens: OrdMap::new(),
             identities: OrdMap::new(),
-            pardoned: OrdSet::new(),
+            revoked_nodes: OrdSet::new(),
             audit: Audit::default(),
             servers: OrdMap::new(),
             removed_servers: Vector::new(),
@@ -247,7 +248,7 @@ impl State {
     }
 
     pub fn is_node_revoked(&self, id: NodeId) -> bool {
-        self.pardoned.contains(&id)
+        self.revoked_nodes.contains(&id)
     }
 
     /// The node on a server's host, recognised by its address.
@@ -326,7 +327,7 @@ impl State {
         self.removed_nodes.contains(&id)
     }
     /// Whether both States authorize the same callers. Compares pointers, so it may be false for equal contents.
-    pub fn knows_the_same_as(&self, other: &State) -> bool {
+    pub fn authorizes_same_callers(&self, other: &State) -> bool {
         (self.cluster, self.epoch) == (other.cluster, other.epoch)
             && self.identities.ptr_eq(&other.identities)
             && self.tokens.ptr_eq(&other.tokens)
@@ -356,24 +357,33 @@ impl State {
     }
 
     /// The services that differ between two States, before and after.
-    pub(super) fn services_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Service>> {
-        moved(&before.services, &after.services)
+    pub(super) fn services_changed<'a>(
+        before: &'a State,
+        after: &'a State,
+    ) -> impl Iterator<Item = Changed<'a, Service>> {
+        changed(&before.services, &after.services)
     }
-    /// The projects that differ.
-    pub(super) fn projects_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Project>> {
-        moved(&before.projects, &after.projects)
+    /// The projects that differ between two States.
+    pub(super) fn projects_changed<'a>(
+        before: &'a State,
+        after: &'a State,
+    ) -> impl Iterator<Item = Changed<'a, Project>> {
+        changed(&before.projects, &after.projects)
     }
-    /// The tasks that differ.
-    pub(super) fn tasks_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Task>> {
-        moved(&before.tasks, &after.tasks)
+    /// The tasks that differ between two States.
+    pub(super) fn tasks_changed<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Changed<'a, Task>> {
+        changed(&before.tasks, &after.tasks)
     }
-    /// The nodes that differ.
-    pub(super) fn nodes_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Node>> {
-        moved(&before.nodes, &after.nodes)
+    /// The nodes that differ between two States.
+    pub(super) fn nodes_changed<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Changed<'a, Node>> {
+        changed(&before.nodes, &after.nodes)
     }
-    /// The volumes that differ.
-    pub(super) fn volumes_moved<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = Moved<'a, Volume>> {
-        moved(&before.volumes, &after.volumes)
+    /// The volumes that differ between two States.
+    pub(super) fn volumes_changed<'a>(
+        before: &'a State,
+        after: &'a State,
+    ) -> impl Iterator<Item = Changed<'a, Volume>> {
+        changed(&before.volumes, &after.volumes)
     }
 
     pub(crate) fn uid(&self) -> Uid {
@@ -412,19 +422,19 @@ impl State {
         }
         for address in &task.addresses {
             self.by_address.remove(address);
-            self.resting.insert(*address, self.clock.after_ms(proto::limits::ADDRESS_REST_MS));
+            self.address_cooldowns.insert(*address, self.clock.after_ms(proto::limits::ADDRESS_REST_MS));
         }
     }
 }
 
 /// An object before and after a change; one side is `None` if it was added or removed.
-type Moved<'a, T> = [Option<&'a Arc<T>>; 2];
+type Changed<'a, T> = [Option<&'a Arc<T>>; 2];
 
 /// Diffs two persistent maps, skipping the subtrees they share.
-fn moved<'a, K: Ord, T: PartialEq>(
+fn changed<'a, K: Ord, T: PartialEq>(
     before: &'a OrdMap<K, Arc<T>>,
     after: &'a OrdMap<K, Arc<T>>,
-) -> impl Iterator<Item = Moved<'a, T>> {
+) -> impl Iterator<Item = Changed<'a, T>> {
     before.diff(after).map(|difference| match difference {
         DiffItem::Add(_, new) => [None, Some(new)],
         DiffItem::Update { old, new } => [Some(old.1), Some(new.1)],

@@ -1,6 +1,6 @@
 //! The outcomes of recent requests, by caller and request id.
 //!
-//! An id is judged only by what this table has seen, never by a clock. A full table evicts a session of the caller that
+//! Only this table decides whether an id is new; no clock is used. A full table evicts a session of the caller that
 //! has most, so a flood of ids pushes out only its own.
 
 use imbl::{OrdMap, OrdSet, Vector};

@@ -28,12 +28,12 @@ impl State {
     }
 
     /// The servers whose latest announcement lacks `key`.
-    pub fn lacking<'a>(&'a self, key: &'a str) -> impl Iterator<Item = ServerId> + 'a {
+    pub fn servers_without_key<'a>(&'a self, key: &'a str) -> impl Iterator<Item = ServerId> + 'a {
         self.servers.values().filter(move |server| !server.info.has_key(key)).map(|server| server.info.id)
     }
 
     /// The servers whose latest announcement includes `key`.
-    pub fn holding<'a>(&'a self, key: &'a str) -> impl Iterator<Item = ServerId> + 'a {
+    pub fn servers_with_key<'a>(&'a self, key: &'a str) -> impl Iterator<Item = ServerId> + 'a {
         self.servers.values().filter(move |server| server.info.has_key(key)).map(|server| server.info.id)
     }
 

@@ -33,7 +33,8 @@ pub(super) struct StoredState {
     nodes: OrdMap<NodeId, Arc<Node>>,
     volumes: OrdMap<VolumeKey, Arc<Volume>>,
     blobs: OrdMap<BlobDigest, Arc<Blob>>,
-    resting: OrdMap<IpAddr, Time>,
+    #[serde(rename = "resting")]
+    address_cooldowns: OrdMap<IpAddr, Time>,
     clients: Clients,
     events: Vector<Arc<Event>>,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -45,8 +46,8 @@ pub(super) struct StoredState {
     tokens: OrdMap<u64, Arc<Token>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     identities: OrdMap<Subject, Arc<Identity>>,
-    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
-    pardoned: OrdSet<NodeId>,
+    #[serde(rename = "pardoned", default, skip_serializing_if = "OrdSet::is_empty")]
+    revoked_nodes: OrdSet<NodeId>,
     #[serde(default, skip_serializing_if = "is_default")]
     audit: Audit,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
@@ -87,7 +88,7 @@ impl From<State> for StoredState {
             nodes: s.nodes,
             volumes: s.volumes,
             blobs: s.blobs,
-            resting: s.resting,
+            address_cooldowns: s.address_cooldowns,
             clients: s.clients,
             events: s.events,
             events_made: s.events_made,
@@ -95,7 +96,7 @@ impl From<State> for StoredState {
             authority: s.authority,
             tokens: s.tokens,
             identities: s.identities,
-            pardoned: s.pardoned,
+            revoked_nodes: s.revoked_nodes,
             recovery: s.recovery,
             audit: s.audit,
             servers: s.servers,
@@ -136,7 +137,7 @@ impl From<StoredState> for State {
             nodes: s.nodes,
             volumes: s.volumes,
             blobs: s.blobs,
-            resting: s.resting,
+            address_cooldowns: s.address_cooldowns,
             clients: s.clients,
             events: s.events,
             events_made: s.events_made,
@@ -144,7 +145,7 @@ impl From<StoredState> for State {
             authority: s.authority,
             tokens: s.tokens,
             identities: s.identities,
-            pardoned: s.pardoned,
+            revoked_nodes: s.revoked_nodes,
             recovery: s.recovery,
             audit: s.audit,
             servers: s.servers,

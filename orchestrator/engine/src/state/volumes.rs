@@ -56,12 +56,12 @@ impl State {
     }
 
     /// The node that a slot is tied to by its anonymous volumes; `None` if it has none or the service is global.
-    pub fn data_home(&self, service: &Service, slot: Slot) -> Option<NodeId> {
+    pub fn volume_node(&self, service: &Service, slot: Slot) -> Option<NodeId> {
         // Volumes on a removed node are lost.
         let mut volumes = self
             .volumes_of_slot(&service.key, slot)
             .filter(|v| self.nodes.contains_key(&v.key.node))
-            .filter(|v| self.ties(v, &service.spec))
+            .filter(|v| self.pins_tasks(v, &service.spec))
             .peekable();
         volumes.peek()?;
         if service.is_global() {
@@ -90,11 +90,11 @@ impl State {
     pub fn is_bound(&self, service: &Service, task: &Task) -> bool {
         let leaves = service.spec.failover.leaves_volumes() && !self.is_node_up(task.node);
         let has_data = task.has_local_volume() && !leaves && !self.has_abandoned_volumes(task);
-        has_data || self.data_home(service, task.slot).is_some()
+        has_data || self.volume_node(service, task.slot).is_some()
     }
 
     /// Whether the volume keeps the new tasks of a service on its node.
-    pub fn ties(&self, volume: &Volume, spec: &ServiceSpec) -> bool {
+    pub fn pins_tasks(&self, volume: &Volume, spec: &ServiceSpec) -> bool {
         !volume.abandoned && (!spec.failover.leaves_volumes() || self.is_node_up(volume.key.node))
     }
 
@@ -105,9 +105,9 @@ impl State {
             name: name.clone(),
             node: task.node,
         });
-        let unnamed =
+        let anonymous =
             task.status.volumes.keys().map(|path| VolumeKey::of_slot(&task.service, task.slot, path, task.node));
-        named.chain(unnamed).filter_map(|key| self.volumes.get(&key)).filter(|volume| !volume.external)
+        named.chain(anonymous).filter_map(|key| self.volumes.get(&key)).filter(|volume| !volume.external)
     }
 
     /// Whether the task has volumes, and its service went on without all of them.

@@ -487,7 +487,7 @@ fn plan() -> Plan {
         Change::RemoveVolume { volume: volume.clone() },
         Change::ForgetVolume { volume },
         Change::ForgetBlob { digest: digest(7) },
-        Change::JudgeStranger { node: NodeId(1), container: "c0ffee".to_owned(), verdict: Some(Verdict::Stop) },
+        Change::DecideOrphan { node: NodeId(1), container: "c0ffee".to_owned(), verdict: Some(Verdict::Stop) },
     ];
     let requires = vec![Requires::Service(service, Revision(3)), Requires::Node(NodeId(1), Revision(2))];
     let planned =

@@ -274,7 +274,7 @@ fn state() -> State {
         state = submit(&state, command);
     }
     let mut leases = Leases::default();
-    leases.heard(NodeId(1), Time(2_000));
+    leases.renew(NodeId(1), Time(2_000));
     let plan = reconcile(&state, &leases, Time(2_000));
     let state = submit(&state, Command::ApplyPlan { plan });
     assert!(state.tasks().count() > 1, "tasks are there to be reported");

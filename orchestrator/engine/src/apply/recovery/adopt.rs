@@ -45,7 +45,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         follow_volumes(state, key);
     }
     adopt_idle_volumes(state, &std::mem::take(&mut recovery.volumes), &listed);
-    let changed = State::services_moved(&before, state).flatten().flatten().map(|s| s.key.project.clone());
+    let changed = State::services_changed(&before, state).flatten().flatten().map(|s| s.key.project.clone());
     for name in changed.collect::<BTreeSet<_>>() {
         record_release(state, name);
     }
@@ -93,7 +93,7 @@ fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {
         lease_ms: assigned.fenced.then(|| service.spec.failover.lease_ms().unwrap_or(FENCE_LEASE_DEFAULT_MS)),
         ..plan::new_task(state, assigned.task, &service, assigned.slot, node, assigned.addresses[0])
     };
-    state.resting.remove(&task.addresses[0]);
+    state.address_cooldowns.remove(&task.addresses[0]);
     state.next_task = state.next_task.max(task.id.0 + 1);
     state.insert_task(task);
     plan::create_volumes(state, &service, node);
@@ -133,7 +133,7 @@ fn follow_volumes(state: &mut State, key: &ServiceKey) {
         let mut in_use = now.tasks_on(copy.key.node).filter(is_current).flat_map(|task| now.volumes_of(task));
         let is_unused = in_use.all(|volume| volume.key != copy.key);
         if let Some(volume) = state.volumes.get_mut(&copy.key).map(Arc::make_mut) {
-            // A node that comes late does not take back what an operator has decided meanwhile.
+            // A node that comes late does not undo what an operator has decided meanwhile.
             volume.abandoned = is_unused || volume.abandoned && !now.is_paused();
         }
     }

@@ -118,7 +118,7 @@ fn drop_sealed(state: &mut State) {
     state.gateway = Arc::new(GatewayState { settings: state.gateway.settings.clone(), ..GatewayState::default() });
     state.identities.clear();
     state.tokens.clear();
-    state.pardoned = state.nodes.keys().copied().collect();
+    state.revoked_nodes = state.nodes.keys().copied().collect();
 }
 
 fn report_task(mut recovery: Recovery, node: NodeId, task: &Arc<FoundTask>) -> Result<Recovery, String> {

@@ -154,16 +154,19 @@ fn take_networks(service: &mut Service, ServiceEndpoints { network, .. }: &Servi
 /// Stands in for the constraints that are not known: another node may lack the service's host paths.
 fn hold_in_place(state: &State, service: &mut Service, tasks: &[&Task]) {
     let spec = Arc::make_mut(&mut service.spec);
-    let homes: BTreeSet<NodeId> = tasks.iter().map(|task| task.node).collect();
+    let task_nodes: BTreeSet<NodeId> = tasks.iter().map(|task| task.node).collect();
     let constraint =
         |node: &NodeId, equal| Constraint { attribute: "node.id".to_owned(), equal, value: node.to_string() };
-    spec.placement.constraints = match homes.len() {
-        0 | 1 => homes.iter().map(|node| constraint(node, true)).collect(),
-        _ => state.nodes.keys().filter(|node| !homes.contains(node)).map(|node| constraint(node, false)).collect(),
+    spec.placement.constraints = match task_nodes.len() {
+        0 | 1 => task_nodes.iter().map(|node| constraint(node, true)).collect(),
+        _ => state.nodes.keys().filter(|node| !task_nodes.contains(node)).map(|node| constraint(node, false)).collect(),
     };
     // A global service has a slot for each node. As a replicated one it would get tasks for the gaps.
     let is_by_node = tasks.iter().all(|task| state.node(task.node).is_some_and(|node| slot_of(node) == task.slot));
-    if is_by_node && (1..spec.replicas as usize).contains(&homes.len()) && crate::adoption::missing(state).is_empty() {
+    if is_by_node
+        && (1..spec.replicas as usize).contains(&task_nodes.len())
+        && crate::adoption::missing(state).is_empty()
+    {
         spec.mode = ServiceMode::Global;
     }
 }

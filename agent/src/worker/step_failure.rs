@@ -1,20 +1,20 @@
 //! Sorts the runtime's errors into the kinds that the engine tells apart.
 
-use crate::engine::Trouble;
+use crate::engine::StepFailure;
 use crate::runtime::RuntimeError;
 
 /// What a runtime error means for the step it ended.
-pub fn trouble(error: &RuntimeError) -> Trouble {
+pub fn step_failure(error: &RuntimeError) -> StepFailure {
     let text = error.to_string();
     match error {
         RuntimeError::Unreachable { .. } | RuntimeError::Deadline { .. } | RuntimeError::Nonsense { .. } => {
-            Trouble::Unknown(text)
+            StepFailure::Unknown(text)
         }
-        RuntimeError::Pull { .. } => Trouble::Fetch(text),
+        RuntimeError::Pull { .. } => StepFailure::Fetch(text),
         RuntimeError::NotFound { .. }
         | RuntimeError::Lacking { .. }
         | RuntimeError::Conflict { .. }
         | RuntimeError::CommandTimeout { .. }
-        | RuntimeError::Refused { .. } => Trouble::Refused(text),
+        | RuntimeError::Refused { .. } => StepFailure::Refused(text),
     }
 }
