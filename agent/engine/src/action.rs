@@ -2,8 +2,8 @@
 //!
 //! Types only. The worker executes them, and `Memory` tracks which are in flight.
 
-use proto::id::TaskId;
-use proto::task_state::TaskStatus;
+use proto_model::id::TaskId;
+use proto_model::task_state::TaskStatus;
 
 use super::observed::VolumesByPath;
 

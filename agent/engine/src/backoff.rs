@@ -2,7 +2,7 @@
 //!
 //! No jitter: each node retries its own containers, independently of other nodes.
 
-use proto::limits::{RESTART_BACKOFF_FIRST_MS, RESTART_BACKOFF_MAX_MS};
+use proto_model::limits::{RESTART_BACKOFF_FIRST_MS, RESTART_BACKOFF_MAX_MS};
 
 /// First delay after a failed image pull or config fetch. Longer than for restarts, as the cause is remote.
 pub const FETCH_BACKOFF_FIRST_MS: u64 = 1_000;

@@ -3,13 +3,13 @@
 //! Pure and deterministic. Stops come before starts. An unassigned container is touched only when the server orders it.
 //! Called by the worker.
 
-use proto::assignment::{Assignment, AssignmentSet, Desired, Verdict};
-use proto::digest::short_hash;
-use proto::label::container_name;
-use proto::limits::STOP_GRACE_DEFAULT_MS;
-use proto::node::Stranger;
-use proto::revision::Time;
-use proto::task_state::Phase;
+use proto_model::assignment::{Assignment, AssignmentSet, Desired, Verdict};
+use proto_model::digest::short_hash;
+use proto_model::label::container_name;
+use proto_model::limits::STOP_GRACE_DEFAULT_MS;
+use proto_model::node::OrphanedContainer;
+use proto_model::revision::Time;
+use proto_model::task_state::Phase;
 
 use super::action::{Action, Step};
 use super::memory::{Memory, TaskMemory};
@@ -58,11 +58,11 @@ pub fn next_deadline(set: &AssignmentSet, observed: &Observed, memory: &Memory, 
 
 /// Lists orphaned containers: they have our labels, but their task is not assigned to this node. The server decides
 /// whether to stop them.
-pub fn orphans(set: &AssignmentSet, observed: &Observed) -> Vec<Stranger> {
+pub fn orphans(set: &AssignmentSet, observed: &Observed) -> Vec<OrphanedContainer> {
     observed
         .containers()
         .filter(|c| !set.tasks.contains_key(&c.task))
-        .map(|c| Stranger {
+        .map(|c| OrphanedContainer {
             container_id: c.id.clone(),
             name: c.name.clone(),
             task: c.task,

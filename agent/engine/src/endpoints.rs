@@ -2,10 +2,10 @@
 //!
 //! A container that dies therefore leaves this node's DNS at once, without a round trip to a server.
 
-use proto::assignment::{AssignmentSet, Desired};
-use proto::endpoint::EndpointState;
-use proto::id::TaskId;
-use proto::task_state::Phase;
+use proto_model::assignment::{AssignmentSet, Desired};
+use proto_model::endpoint::EndpointState;
+use proto_model::id::TaskId;
+use proto_model::task_state::Phase;
 use std::collections::BTreeMap;
 
 use super::memory::{Memory, TaskMemory};

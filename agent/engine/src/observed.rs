@@ -3,9 +3,9 @@
 //! Complete only after a full list. A container is dropped only if a full list lacks it or Docker reports it as not
 //! found. Filled by the worker, read by `diff`.
 
-use proto::assignment::Assignment;
-use proto::id::{ServiceKey, Slot, TaskId};
-use proto::revision::Wall;
+use proto_model::assignment::Assignment;
+use proto_model::id::{ServiceKey, Slot, TaskId};
+use proto_model::revision::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Containers of ours on this node, by Docker id.

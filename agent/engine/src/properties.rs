@@ -1,10 +1,10 @@
 //! Property tests: the engine's invariants under random sequences of events.
 
 use proptest::prelude::*;
-use proto::assignment::{Assignment, Desired, Verdict};
-use proto::id::TaskId;
-use proto::revision::Time;
-use proto::task_state::{Phase, TaskStatus};
+use proto_model::assignment::{Assignment, Desired, Verdict};
+use proto_model::id::TaskId;
+use proto_model::revision::Time;
+use proto_model::task_state::{Phase, TaskStatus};
 use std::collections::BTreeMap;
 
 use super::world::{World, assignment, check};
@@ -64,7 +64,7 @@ fn happen(world: &mut World, asked: &mut Asked, what: &Happening) {
             } else {
                 let mut made = assignment(*task, "web", 1, if *image { "a" } else { "b" });
                 if *checked {
-                    made.health = proto::spec::HealthSpec::Check(check());
+                    made.health = proto_model::spec::HealthSpec::Check(check());
                 }
                 world.assign(made);
             }

@@ -2,9 +2,9 @@
 //!
 //! An unknown outcome is neither success nor failure: the task waits until it is observed again.
 
-use proto::id::TaskId;
-use proto::revision::{Time, Wall};
-use proto::task_state::{Health, Phase};
+use proto_model::id::TaskId;
+use proto_model::revision::{Time, Wall};
+use proto_model::task_state::{Health, Phase};
 
 use super::action::Step;
 use super::backoff;

@@ -2,9 +2,9 @@
 //!
 //! Other tasks matter only through the `blocked` argument. Called by `diff`.
 
-use proto::assignment::{Assignment, Desired};
-use proto::revision::Time;
-use proto::task_state::Phase;
+use proto_model::assignment::{Assignment, Desired};
+use proto_model::revision::Time;
+use proto_model::task_state::Phase;
 
 use super::action::Step;
 use super::health::{self, Effective};

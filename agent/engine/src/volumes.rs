@@ -3,9 +3,9 @@
 //!
 //! Pure; never creates or removes a volume. Called by `diff` and `memory`.
 
-use proto::assignment::{Assignment, AssignmentSet, Desired};
-use proto::spec::ContainerSpec;
-use proto::task_state::TaskStatus;
+use proto_model::assignment::{Assignment, AssignmentSet, Desired};
+use proto_model::spec::ContainerSpec;
+use proto_model::task_state::TaskStatus;
 
 use super::observed::{Container, Observed, VolumesByPath};
 

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, clippy::new_without_default, missing_debug_implementations)]
 
-use proto::assignment::{Assignment, AssignmentSet, Desired, NodeNetwork};
-use proto::id::{ClusterId, NodeId, ServiceKey, SessionId, Slot, TaskId};
-use proto::revision::{Epoch, Revision, Time, Wall};
-use proto::spec::{ContainerSpec, HealthCheck, HealthSpec, Probe, RestartPolicy};
-use proto::task_state::TaskStatus;
+use proto_model::assignment::{Assignment, AssignmentSet, Desired, NodeNetwork};
+use proto_model::id::{ClusterId, NodeId, ServiceKey, SessionId, Slot, TaskId};
+use proto_model::revision::{Epoch, Revision, Time, Wall};
+use proto_model::spec::{ContainerSpec, HealthCheck, HealthSpec, Probe, RestartPolicy};
+use proto_model::task_state::TaskStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -158,7 +158,7 @@ impl World {
 
     /// Adds a container directly to the simulated Docker.
     pub fn plant(&mut self, id: &str, made_for: &Assignment, state: ContainerState) {
-        let expected = proto::label::container_name(&made_for.service, made_for.slot);
+        let expected = proto_model::label::container_name(&made_for.service, made_for.slot);
         let is_taken = self.engine.values().any(|c| c.id != id && c.name == expected);
         let container = Container {
             id: id.into(),
@@ -309,7 +309,7 @@ impl World {
 /// A status in a few words.
 pub fn brief(status: &TaskStatus) -> String {
     let mut out = format!("#{} {}", status.incarnation, status.phase);
-    if status.health != proto::task_state::Health::None {
+    if status.health != proto_model::task_state::Health::None {
         out += &format!(" {}", status.health.as_str());
     }
     if let Some(code) = status.exit_code {

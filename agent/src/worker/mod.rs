@@ -26,7 +26,7 @@ use agent_dataplane::network::connections::Connections;
 use proto::assignment::{AssignmentSet, Desired, NodeNetwork};
 use proto::endpoint::Deregistrations;
 use proto::id::TaskId;
-use proto::node::{NodeConditions, Stranger};
+use proto::node::{NodeConditions, OrphanedContainer};
 use proto::revision::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -416,7 +416,7 @@ impl Worker {
             let source = format!("{}.{}", a.service, a.slot);
             container(id).filter(|c| !c.is_empty()).map(|c| (*id, (c, source)))
         });
-        let strangers: Vec<Stranger> =
+        let strangers: Vec<OrphanedContainer> =
             if self.observed.is_complete() { orphans(set, &self.observed) } else { Vec::new() };
         let pid =
             |c: &Container| if let ContainerState::Running { pid, .. } = c.state { Some((c.task, pid)) } else { None };

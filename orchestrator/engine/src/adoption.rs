@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::assignment::AssignmentSet;
-use proto::endpoint::{EndpointTable, ServiceEndpoints};
-use proto::id::{NodeId, ServiceKey, Slot, TaskId};
-use proto::label::{self, LabelsByName};
-use proto::node::NodeInfo;
-use proto::task_state::TaskStatus;
+use proto_model::assignment::AssignmentSet;
+use proto_model::endpoint::{EndpointTable, ServiceEndpoints};
+use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
+use proto_model::label::{self, LabelsByName};
+use proto_model::node::NodeInfo;
+use proto_model::task_state::TaskStatus;
 
 use crate::command::Command;
 use crate::model::{FoundNode, FoundTask, RecoveryStep, Service, VolumeKey};

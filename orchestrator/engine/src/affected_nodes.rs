@@ -2,9 +2,9 @@
 //!
 //! Conservative: a listed node may turn out unchanged. Cheap for small changes. Used by `assignment`.
 
-use proto::assignment::Desired;
-use proto::id::NodeId;
-use proto::spec::{PortMode, PortSpec};
+use proto_model::assignment::Desired;
+use proto_model::id::NodeId;
+use proto_model::spec::{PortMode, PortSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

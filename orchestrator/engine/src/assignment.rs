@@ -1,9 +1,9 @@
 //! Projection: what one node should run.
 
-use proto::assignment::{Assignment, AssignmentSet, Desired, Forward};
-use proto::id::{ClusterId, NodeId, SessionId};
-use proto::limits::UPDATE_DEADLINE_DEFAULT_MS;
-use proto::spec::PortMode;
+use proto_model::assignment::{Assignment, AssignmentSet, Desired, Forward};
+use proto_model::id::{ClusterId, NodeId, SessionId};
+use proto_model::limits::UPDATE_DEADLINE_DEFAULT_MS;
+use proto_model::spec::PortMode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

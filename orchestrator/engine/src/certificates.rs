@@ -1,7 +1,7 @@
 //! Which certificates the routes need, and what is due for each. The leader's `certificates` module carries it out.
 
-use proto::revision::Wall;
-use proto::route::{AcmeSettings, ChallengeKind, LETS_ENCRYPT_STAGING, is_local_name, wildcard_of};
+use proto_model::revision::Wall;
+use proto_model::route::{AcmeSettings, ChallengeKind, LETS_ENCRYPT_STAGING, is_local_name, wildcard_of};
 use std::collections::BTreeSet;
 
 use crate::model::gateway::{GatewayState, ManagedCertificate, OrderFailure};
@@ -88,7 +88,7 @@ mod tests {
     use super::CertificateStep::*;
     use super::*;
     use crate::model::gateway::KeyAndChain;
-    use proto::id::BlobDigest;
+    use proto_model::id::BlobDigest;
 
     #[test]
     fn a_certificate_is_renewed_in_time_and_kept_while_it_is_valid() {

@@ -1,11 +1,13 @@
 //! The commands in the Raft log. A new variant or field may be proposed only after `State.version` is raised.
 
-use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, RequestId, ServerId, ServiceKey, ServiceName, TaskId};
-use proto::identity::Subject;
-use proto::node::{NodeConditions, NodeInfo};
-use proto::revision::{Revision, Time, Wall};
-use proto::spec::{BlobKind, ProjectSpec};
-use proto::task_state::TaskStatus;
+use proto_model::id::{
+    BlobDigest, ClusterId, NodeId, ProjectName, RequestId, ServerId, ServiceKey, ServiceName, TaskId,
+};
+use proto_model::identity::Subject;
+use proto_model::node::{NodeConditions, NodeInfo};
+use proto_model::revision::{Revision, Time, Wall};
+use proto_model::spec::{BlobKind, ProjectSpec};
+use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

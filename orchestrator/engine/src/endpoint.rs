@@ -1,11 +1,11 @@
 //! Projection: what discovery may answer.
 
-use proto::assignment::Desired;
-use proto::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
-use proto::id::{NodeId, ServiceKey};
-use proto::ranges::only_v4;
-use proto::spec::EndpointMode;
-use proto::task_state::Phase;
+use proto_model::assignment::Desired;
+use proto_model::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints, ServiceNetwork};
+use proto_model::id::{NodeId, ServiceKey};
+use proto_model::ranges::only_v4;
+use proto_model::spec::EndpointMode;
+use proto_model::task_state::Phase;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;

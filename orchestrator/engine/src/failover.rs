@@ -7,10 +7,10 @@
 //!
 //! Read by `reconcile`, `apply`, `explain` and the dispatcher.
 
-use proto::id::{NodeId, TaskId};
-use proto::limits::LEASE_MS;
-use proto::revision::Time;
-use proto::spec::OnLost;
+use proto_model::id::{NodeId, TaskId};
+use proto_model::limits::LEASE_MS;
+use proto_model::revision::Time;
+use proto_model::spec::OnLost;
 
 use crate::model::{Brake, Service, Task};
 use crate::state::State;

@@ -1,8 +1,8 @@
 //! Projection: which routes the gateway serves, on which ports, and where it gives way to a proxy of the user's.
 
-use proto::gateway::{CertificateSource, GatewayTable, ServiceRoute};
-use proto::id::ServiceKey;
-use proto::route::{AcmeSettings, ForwardAuth, GatewaySettings, Route, RouteScheme, is_label_proxy};
+use proto_model::gateway::{CertificateSource, GatewayTable, ServiceRoute};
+use proto_model::id::ServiceKey;
+use proto_model::route::{AcmeSettings, ForwardAuth, GatewaySettings, Route, RouteScheme, is_label_proxy};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -3,9 +3,9 @@
 //! Only an apply changes the image: when a build, load or pull has moved the tag on the service's nodes, or when
 //! `pull_policy: always` finds a new digest in the registry. Pure. Called by `api` and `images`.
 
-use proto::id::{NodeId, ServiceKey, TaskId};
-use proto::image_name::is_same_repository;
-use proto::spec::{ContainerSpec, MountSource, PullPolicy};
+use proto_model::id::{NodeId, ServiceKey, TaskId};
+use proto_model::image_name::is_same_repository;
+use proto_model::spec::{ContainerSpec, MountSource, PullPolicy};
 
 use super::model::{Service, Task};
 use super::state::{IMAGES, State};

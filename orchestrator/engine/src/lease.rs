@@ -2,9 +2,9 @@
 //!
 //! Pure: `now` is an argument. The leader's task owns it; `reconcile` reads it.
 
-use proto::id::NodeId;
-use proto::limits::{HEARTBEAT_MS, LEASE_MS};
-use proto::revision::Time;
+use proto_model::id::NodeId;
+use proto_model::limits::{HEARTBEAT_MS, LEASE_MS};
+use proto_model::revision::Time;
 use std::collections::BTreeMap;
 
 use super::model::node::CLOSED_GRACE_MS;

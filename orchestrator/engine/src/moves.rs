@@ -2,8 +2,8 @@
 //!
 //! A move is a replacement in the same slot on another node; `reconcile/moves` carries it out.
 
-use proto::id::{NodeId, Slot};
-use proto::spec::{OnLost, UpdateOrder};
+use proto_model::id::{NodeId, Slot};
+use proto_model::spec::{OnLost, UpdateOrder};
 
 use crate::model::{Node, Service, Task, Volume};
 use crate::placement::{FreeCapacity, Refusal, filter};

@@ -1,9 +1,9 @@
 //! Which networks a service is on, by their names in the cluster, and so which services reach each other.
 
-use proto::endpoint::OPEN_NETWORK;
-use proto::id::{ProjectName, ServiceKey};
-use proto::node::FEATURE_OVERLAY;
-use proto::spec::{EndpointMode, NetworkAttachment, ServiceSpec};
+use proto_model::endpoint::OPEN_NETWORK;
+use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::node::FEATURE_OVERLAY;
+use proto_model::spec::{EndpointMode, NetworkAttachment, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::Service;

@@ -1,9 +1,9 @@
 //! The result of applying a command. The engine has no errors: a rejection is an ordinary outcome.
 
-use proto::id::{NodeId, ProjectName, ServerId, ServiceKey, ServiceName};
-use proto::identity::Subject;
-use proto::revision::Revision;
-pub use proto::states::ServiceChange;
+use proto_model::id::{NodeId, ProjectName, ServerId, ServiceKey, ServiceName};
+use proto_model::identity::Subject;
+use proto_model::revision::Revision;
+pub use proto_model::states::ServiceChange;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Projection: how each node is reached by the others, and whose tunnels must be encrypted.
 
-use proto::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY};
-use proto::overlay::{OverlayNode, is_private};
-use proto::ranges::only_v4;
+use proto_model::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY};
+use proto_model::overlay::{OverlayNode, is_private};
+use proto_model::ranges::only_v4;
 use std::net::Ipv4Addr;
 
 use super::model::Node;

@@ -1,8 +1,8 @@
 //! The output of `reconcile`: fully specified changes, each with its preconditions and its reason.
 
-use proto::assignment::Verdict;
-use proto::id::{BlobDigest, NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
-use proto::revision::Revision;
+use proto_model::assignment::Verdict;
+use proto_model::id::{BlobDigest, NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::revision::Revision;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

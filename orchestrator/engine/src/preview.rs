@@ -3,12 +3,12 @@
 //! The first step is exactly what the leader would do next. Later steps assume that every pull, start and health check
 //! succeeds, and that no node goes up or down. Pure. Called by `api`.
 
-use proto::assignment::Desired;
-use proto::id::{NodeId, ProjectName, ServiceKey, TaskId};
-use proto::revision::{Time, Wall};
-use proto::spec::{DependencyCondition, HealthSpec, RestartPolicy};
-use proto::states::ServiceState;
-use proto::task_state::{Health, Phase, TaskStatus};
+use proto_model::assignment::Desired;
+use proto_model::id::{NodeId, ProjectName, ServiceKey, TaskId};
+use proto_model::revision::{Time, Wall};
+use proto_model::spec::{DependencyCondition, HealthSpec, RestartPolicy};
+use proto_model::states::ServiceState;
+use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeMap;
 
 use super::adoption::{AdoptedService, compare};

@@ -1,8 +1,8 @@
 //! Why a change is planned: the event users see and part of the answer of `ctl why`.
 
-use proto::id::{NodeId, ServiceName, TaskId};
-use proto::limits::LEASE_MS;
-use proto::spec::DependencyCondition;
+use proto_model::id::{NodeId, ServiceName, TaskId};
+use proto_model::limits::LEASE_MS;
+use proto_model::spec::DependencyCondition;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

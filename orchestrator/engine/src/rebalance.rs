@@ -3,7 +3,7 @@
 //! Only tasks that move without an outage are chosen, and each move is an improvement, so repeating it comes to rest.
 //! Called by the API for `ctl rebalance`, and by `reconcile/moves` for a node that has joined or returned.
 
-use proto::id::{NodeId, ServiceKey, TaskId};
+use proto_model::id::{NodeId, ServiceKey, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};
@@ -36,7 +36,7 @@ pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {
     let coupled = sharing_a_network_namespace(state);
     let is_free = |s: &Service| {
         let is_settled = s.is_active() && s.rollout.as_ref().is_none_or(|rollout| rollout.is_done());
-        let is_job = s.spec.restart == proto::spec::RestartPolicy::No;
+        let is_job = s.spec.restart == proto_model::spec::RestartPolicy::No;
         is_settled && !is_job && !s.is_global() && !moves::stops_first(s) && !coupled.contains(&s.key)
     };
     for by_totals in [false, true] {

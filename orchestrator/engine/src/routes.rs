@@ -1,8 +1,8 @@
 //! Lists the routes of all services, and what keeps the gateway from serving them.
 
-use proto::id::ServiceKey;
-use proto::route::{LabelRoutes, Route, RouteScheme, is_label_proxy};
-use proto::spec::{Protocol, ServiceSpec};
+use proto_model::id::ServiceKey;
+use proto_model::route::{LabelRoutes, Route, RouteScheme, is_label_proxy};
+use proto_model::spec::{Protocol, ServiceSpec};
 
 use crate::state::State;
 

@@ -2,7 +2,7 @@
 //!
 //! Eligibility uses the scheduler's constraints and ignores capacity. Used by `reconcile`, `apply` and `explain`.
 
-use proto::id::{NodeId, Slot};
+use proto_model::id::{NodeId, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};

@@ -1,9 +1,9 @@
 //! Formats durations and exit statuses for users.
 
-use proto::cause::Cause;
-pub use proto::duration::span;
-use proto::revision::Wall;
-use proto::task_state::TaskStatus;
+use proto_model::cause::Cause;
+pub use proto_model::duration::span;
+use proto_model::revision::Wall;
+use proto_model::task_state::TaskStatus;
 
 pub(crate) fn ago(at: Wall, now: Wall) -> String {
     match now.0.saturating_sub(at.0) {

@@ -54,7 +54,7 @@ pub struct NodeConditions {
     /// The bind status of each published port.
     pub forwards: Vec<ForwardStatus>,
     /// Orphans: containers with Wherry's labels that are not in the node's assignment set.
-    pub strangers: Vec<Stranger>,
+    pub strangers: Vec<OrphanedContainer>,
     /// Docker names of volumes it removed on request.
     pub removed_volumes: Vec<String>,
     /// Which disk is full; empty if none is.
@@ -90,7 +90,7 @@ pub struct ForwardStatus {
 /// An orphan: a container with Wherry's labels that is not in the node's assignment set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Stranger {
+pub struct OrphanedContainer {
     pub container_id: String,
     pub name: String,
     /// The task id from the container's labels.

@@ -2,7 +2,7 @@
 
 use super::{ConvertError, required};
 use crate::id::TaskId;
-use crate::node::{ForwardStatus, NodeConditions, NodeInfo, Stranger};
+use crate::node::{ForwardStatus, NodeConditions, NodeInfo, OrphanedContainer};
 use crate::overlay::WireguardInfo;
 use crate::v1;
 
@@ -34,8 +34,8 @@ mirror!(NodeConditions {
 mirror!(WireguardInfo { public_key: text, port: port });
 mirror!(ForwardStatus { service: message, port: message, bound: port_or_zero, problem: same });
 
-impl From<&Stranger> for v1::Stranger {
-    fn from(s: &Stranger) -> Self {
+impl From<&OrphanedContainer> for v1::Stranger {
+    fn from(s: &OrphanedContainer) -> Self {
         v1::Stranger {
             container_id: s.container_id.clone(),
             name: s.name.clone(),
@@ -46,10 +46,10 @@ impl From<&Stranger> for v1::Stranger {
     }
 }
 
-impl TryFrom<v1::Stranger> for Stranger {
+impl TryFrom<v1::Stranger> for OrphanedContainer {
     type Error = ConvertError;
     fn try_from(w: v1::Stranger) -> Result<Self, ConvertError> {
-        Ok(Stranger {
+        Ok(OrphanedContainer {
             container_id: w.container_id,
             name: w.name,
             task: TaskId(w.task),

@@ -11,7 +11,7 @@ use super::{ConvertError, WireEnum};
 use crate::assignment::{Assignment, AssignmentSet, Desired, Forward, NodeNetwork, Verdict};
 use crate::endpoint::{Endpoint, EndpointState, EndpointTable, NamedPort, ServiceEndpoints};
 use crate::id::{ClusterId, NodeId, RequestId, ServiceKey, SessionId, Slot, TaskId};
-use crate::node::{ForwardStatus, NodeConditions, NodeInfo, Stranger};
+use crate::node::{ForwardStatus, NodeConditions, NodeInfo, OrphanedContainer};
 use crate::revision::{Epoch, Revision, Wall};
 use crate::spec::samples::*;
 use crate::spec::*;
@@ -192,7 +192,7 @@ fn conditions() -> NodeConditions {
     NodeConditions {
         engine_problem: "not running".to_owned(),
         forwards: vec![ForwardStatus { service: key(), port: port(), bound: 81, problem: "in use".to_owned() }],
-        strangers: vec![Stranger {
+        strangers: vec![OrphanedContainer {
             container_id: "c0ffee".to_owned(),
             name: "shop-web-1".to_owned(),
             task: TaskId(8),

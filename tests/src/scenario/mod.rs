@@ -429,7 +429,7 @@ impl World {
         let node = *self.nodes.get(name).ok_or("no such node")?;
         let mut conditions = NodeConditions::default();
         for (container, task) in pairs(containers)? {
-            conditions.strangers.push(proto::node::Stranger {
+            conditions.strangers.push(proto::node::OrphanedContainer {
                 container_id: container.to_owned(),
                 name: container.to_owned(),
                 task: parse(task)?,

@@ -9,7 +9,7 @@
 //!
 //! Pure: times are the container's age in milliseconds. Used by the prober.
 
-use proto::spec::{HealthCheck, Probe};
+use proto_model::spec::{HealthCheck, Probe};
 
 /// Minimum pause between checks, so that a tiny interval cannot starve the container.
 const PAUSE_MIN_MS: u64 = 10;
@@ -88,8 +88,8 @@ impl CheckSchedule {
 mod tests {
     use super::super::{History, Sample, evaluate};
     use super::*;
-    use proto::spec::Probe;
-    use proto::task_state::Health;
+    use proto_model::spec::Probe;
+    use proto_model::task_state::Health;
 
     fn check(interval_s: u64, retries: u32, start_period_s: u64) -> HealthCheck {
         HealthCheck {

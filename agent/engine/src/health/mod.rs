@@ -4,8 +4,8 @@
 
 mod check_schedule;
 
-use proto::spec::{HealthCheck, HealthSpec};
-use proto::task_state::Health;
+use proto_model::spec::{HealthCheck, HealthSpec};
+use proto_model::task_state::Health;
 use serde::{Deserialize, Serialize};
 
 pub use check_schedule::CheckSchedule;
@@ -85,7 +85,7 @@ pub fn evaluate(check: &HealthCheck, history: &History, sample: &Sample) -> Hist
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::spec::Probe;
+    use proto_model::spec::Probe;
 
     fn check(retries: u32) -> HealthCheck {
         HealthCheck {

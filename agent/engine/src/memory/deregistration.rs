@@ -1,10 +1,10 @@
 //! Holds a task's drain back until every node has taken the task out of its load balancing.
 
-use proto::assignment::AssignmentSet;
-use proto::cause::{Cause, STILL_REGISTERED};
-use proto::endpoint::Deregistrations;
-use proto::limits::DEREGISTRATION_MAX_MS;
-use proto::revision::Time;
+use proto_model::assignment::AssignmentSet;
+use proto_model::cause::{Cause, STILL_REGISTERED};
+use proto_model::endpoint::Deregistrations;
+use proto_model::limits::DEREGISTRATION_MAX_MS;
+use proto_model::revision::Time;
 
 use super::{Memory, Stopping, TaskMemory};
 

@@ -2,12 +2,12 @@
 //!
 //! Pure. `task_state` decides the next step. Called by `Memory::fold` for each task.
 
-use proto::assignment::{Assignment, AssignmentSet};
-use proto::cause::EXITED_WITH;
-use proto::limits::RESTART_BACKOFF_RESET_MS;
-use proto::revision::{Time, Wall};
-use proto::spec::RestartPolicy;
-use proto::task_state::{Health, Phase};
+use proto_model::assignment::{Assignment, AssignmentSet};
+use proto_model::cause::EXITED_WITH;
+use proto_model::limits::RESTART_BACKOFF_RESET_MS;
+use proto_model::revision::{Time, Wall};
+use proto_model::spec::RestartPolicy;
+use proto_model::task_state::{Health, Phase};
 
 use super::post_start::PostStart;
 use super::{Stopping, TaskMemory, shortened, stays_stopped, to_monotonic};

@@ -7,13 +7,13 @@ mod deregistration;
 mod fold;
 mod post_start;
 
-use proto::assignment::{Assignment, AssignmentSet, Desired};
-use proto::cause::CHECK_FAILED;
-use proto::id::TaskId;
-use proto::limits::{DEREGISTRATION_MAX_MS, RESTART_BACKOFF_RESET_MS};
-use proto::revision::{Epoch, Revision, Time, Wall};
-use proto::spec::{HealthCheck, RestartPolicy};
-use proto::task_state::{Health, Phase, TaskStatus};
+use proto_model::assignment::{Assignment, AssignmentSet, Desired};
+use proto_model::cause::CHECK_FAILED;
+use proto_model::id::TaskId;
+use proto_model::limits::{DEREGISTRATION_MAX_MS, RESTART_BACKOFF_RESET_MS};
+use proto_model::revision::{Epoch, Revision, Time, Wall};
+use proto_model::spec::{HealthCheck, RestartPolicy};
+use proto_model::task_state::{Health, Phase, TaskStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -2,14 +2,14 @@
 //!
 //! As in Compose, a failed hook is reported but does not restart the container.
 
-use proto::assignment::Assignment;
-use proto::task_state::{Health, Phase};
+use proto_model::assignment::Assignment;
+use proto_model::task_state::{Health, Phase};
 use serde::{Deserialize, Serialize};
 
 use super::{TaskMemory, shortened};
 
 /// The status message while hooks are running.
-/// Must begin with `proto::cause::POST_START`.
+/// Must begin with `proto_model::cause::POST_START`.
 pub(super) const RUNNING: &str = "post_start has not ended yet";
 
 /// Progress of the `post_start` hooks.

@@ -6,10 +6,10 @@
 //! `volume IMAGE PATH NAME` (of its containers) · `knows T PATH NAME` (the server) · `wipe C` · `hint T C` · `pass T` · `fail T` · `at MS` · `restart` (of the agent) · `restarts T` · `due`. Times count from the
 //! start.
 
-use proto::assignment::{Assignment, Desired, Verdict};
-use proto::id::TaskId;
-use proto::revision::{Time, Wall};
-use proto::spec::{HealthSpec, Hook, RestartPolicy};
+use proto_model::assignment::{Assignment, Desired, Verdict};
+use proto_model::id::TaskId;
+use proto_model::revision::{Time, Wall};
+use proto_model::spec::{HealthSpec, Hook, RestartPolicy};
 use std::sync::Arc;
 
 use super::observed::Exit;
@@ -43,8 +43,8 @@ fn made_for(words: &[&str]) -> Assignment {
                 Arc::make_mut(&mut made.container).hooks.post_start.push(hook);
             }
             _ if *option == "writes" => {
-                let mount = proto::spec::Mount {
-                    source: proto::spec::MountSource::Anonymous,
+                let mount = proto_model::spec::Mount {
+                    source: proto_model::spec::MountSource::Anonymous,
                     target: "/data".into(),
                     read_only: false,
                     selinux: None,

@@ -2,7 +2,7 @@
 
 use super::super::world::World;
 use super::{made_for, task};
-use proto::spec::{ContainerSpec, Mount, MountSource};
+use proto_model::spec::{ContainerSpec, Mount, MountSource};
 use std::sync::Arc;
 
 /// A checked task that runs; `writes`: it has a volume.

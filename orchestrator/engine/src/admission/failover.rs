@@ -1,8 +1,8 @@
 //! Checks `on_lost` and `lost_after`.
 
-use proto::id::ServiceName;
-use proto::limits::{FENCE_LEASE_MIN_MS, LEASE_MS, LOST_AFTER_MAX_MS};
-use proto::spec::{Failover, OnLost, ProjectSpec, ServiceMode, ServiceSpec};
+use proto_model::id::ServiceName;
+use proto_model::limits::{FENCE_LEASE_MIN_MS, LEASE_MS, LOST_AFTER_MAX_MS};
+use proto_model::spec::{Failover, OnLost, ProjectSpec, ServiceMode, ServiceSpec};
 
 use super::problem;
 use crate::model::service::volumes_used;

@@ -2,7 +2,7 @@
 //!
 //! Applies only to labels set by operators, not to an agent's own. Errors never quote a value.
 
-use proto::limits::{NODE_LABEL_KEY_MAX_BYTES, NODE_LABEL_VALUE_MAX_BYTES, NODE_LABELS_MAX};
+use proto_model::limits::{NODE_LABEL_KEY_MAX_BYTES, NODE_LABEL_VALUE_MAX_BYTES, NODE_LABELS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;

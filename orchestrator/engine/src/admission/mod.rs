@@ -8,10 +8,10 @@ pub(crate) mod recovered_volumes;
 pub(crate) mod routes;
 pub(crate) mod service_addresses;
 
-use proto::endpoint::OPEN_NETWORK;
-use proto::id::{ProjectName, ServiceName};
-use proto::limits::{REPLICAS_MAX, SERVICES_PER_PROJECT_MAX};
-use proto::spec::{MountSource, PortMode, PortSpec, ProjectSpec, Protocol, ServiceMode, ServiceSpec};
+use proto_model::endpoint::OPEN_NETWORK;
+use proto_model::id::{ProjectName, ServiceName};
+use proto_model::limits::{REPLICAS_MAX, SERVICES_PER_PROJECT_MAX};
+use proto_model::spec::{MountSource, PortMode, PortSpec, ProjectSpec, Protocol, ServiceMode, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::outcome::FieldProblem;

@@ -1,6 +1,6 @@
 //! After a restore State may not know which node has a volume's data. Says so before a service starts on the wrong ones.
 
-use proto::spec::{ProjectSpec, ServiceMode};
+use proto_model::spec::{ProjectSpec, ServiceMode};
 
 use super::problem;
 use crate::adoption;

@@ -1,9 +1,9 @@
 //! Admits routes: each is valid, and a host belongs to one project.
 
-use proto::id::{ServiceKey, ServiceName};
-use proto::route::rule::ANY_HOST;
-use proto::route::{LabelRoutes, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name};
-use proto::spec::ProjectSpec;
+use proto_model::id::{ServiceKey, ServiceName};
+use proto_model::route::rule::ANY_HOST;
+use proto_model::route::{LabelRoutes, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name};
+use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;
@@ -28,7 +28,7 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
         return;
     }
     let others = routes(state).filter(|(key, _)| key.project != spec.name).map(|(_, route)| route);
-    if others.chain(routes_of(spec).map(|(_, route)| route)).map(proto::gateway::weight).sum::<usize>()
+    if others.chain(routes_of(spec).map(|(_, route)| route)).map(proto_model::gateway::weight).sum::<usize>()
         > ROUTES_MAX_BYTES
     {
         return problems.push(problem(

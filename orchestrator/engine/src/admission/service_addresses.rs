@@ -3,10 +3,10 @@
 //! A service keeps its address. The search for a new one starts at a hash of the name, so that a service that is deleted
 //! and applied again usually gets the same one, and no other service inherits its clients.
 
-use proto::digest::short_hash;
-use proto::id::{ServiceKey, ServiceName};
-use proto::ranges::Cidr;
-use proto::spec::{Connectivity, ProjectSpec};
+use proto_model::digest::short_hash;
+use proto_model::id::{ServiceKey, ServiceName};
+use proto_model::ranges::Cidr;
+use proto_model::spec::{Connectivity, ProjectSpec};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 

@@ -2,9 +2,9 @@
 //!
 //! Records contain only names, numbers and reasons, never the contents of specs or secrets.
 
-use proto::id::{ProjectName, ServiceKey};
-use proto::limits::AUDIT_TEXT_MAX;
-use proto::spec::BlobKind;
+use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::limits::AUDIT_TEXT_MAX;
+use proto_model::spec::BlobKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::command::{Command, Enrolling, Steer, VolumeAction};

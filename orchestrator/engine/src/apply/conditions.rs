@@ -1,7 +1,7 @@
 //! Applies the node conditions that an agent reports.
 
-use proto::id::NodeId;
-use proto::node::NodeConditions;
+use proto_model::id::NodeId;
+use proto_model::node::NodeConditions;
 use std::sync::Arc;
 
 use super::done;

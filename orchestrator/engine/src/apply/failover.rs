@@ -1,9 +1,9 @@
 //! Commands and planned changes about hosts that come and go: drains, rebalancing, the brake, fences.
 
-use proto::assignment::Desired;
-use proto::id::{NodeId, ServerId, TaskId};
-use proto::limits::LEASE_MS;
-use proto::revision::Time;
+use proto_model::assignment::Desired;
+use proto_model::id::{NodeId, ServerId, TaskId};
+use proto_model::limits::LEASE_MS;
+use proto_model::revision::Time;
 use std::sync::Arc;
 
 use super::{Refused, done};

@@ -1,9 +1,9 @@
 //! Commands for the CA, join tokens and identities. Tokens are validated here, so that a race cannot overuse one.
 
-use proto::digest::same;
-use proto::identity::{OperatorName, Subject};
-use proto::revision::Wall;
-use proto::states::TokenState;
+use proto_model::digest::same;
+use proto_model::identity::{OperatorName, Subject};
+use proto_model::revision::Wall;
+use proto_model::states::TokenState;
 use std::sync::Arc;
 
 use super::done;

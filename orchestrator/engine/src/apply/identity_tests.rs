@@ -1,8 +1,8 @@
 //! Who becomes known, and that every replay says the same.
 
-use proto::id::NodeId;
-use proto::identity::{OperatorRole, Subject};
-use proto::revision::Wall;
+use proto_model::id::NodeId;
+use proto_model::identity::{OperatorRole, Subject};
+use proto_model::revision::Wall;
 
 use super::world::{World, stamped};
 use crate::command::Enrolling;

@@ -1,7 +1,7 @@
 //! Pins a service's image when a node reports it, and carries pins over from one release to the next.
 
-use proto::id::TaskId;
-use proto::spec::{ContainerSpec, ProjectSpec};
+use proto_model::id::TaskId;
+use proto_model::spec::{ContainerSpec, ProjectSpec};
 use std::sync::Arc;
 
 use super::done;

@@ -1,11 +1,11 @@
 //! A release keeps the image that it began with, whoever applies it again; only another one replaces what runs.
 
-use proto::assignment::Desired;
-use proto::id::{NodeId, ServiceKey, Slot, TaskId};
-use proto::node::NodeInfo;
-use proto::revision::Revision;
-use proto::spec::{ContainerSpec, ProjectSpec, ServiceSpec};
-use proto::task_state::{Phase, TaskStatus};
+use proto_model::assignment::Desired;
+use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
+use proto_model::node::NodeInfo;
+use proto_model::revision::Revision;
+use proto_model::spec::{ContainerSpec, ProjectSpec, ServiceSpec};
+use proto_model::task_state::{Phase, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 //! Labels that an operator gives a node: they win, they go, they are bounded, and a replay says the same.
 
-use proto::id::{NodeId, RequestId};
-use proto::limits::{NODE_LABEL_KEY_MAX_BYTES, NODE_LABEL_VALUE_MAX_BYTES, NODE_LABELS_MAX};
-use proto::node::NodeInfo;
-use proto::revision::Revision;
-use proto::spec::Constraint;
+use proto_model::id::{NodeId, RequestId};
+use proto_model::limits::{NODE_LABEL_KEY_MAX_BYTES, NODE_LABEL_VALUE_MAX_BYTES, NODE_LABELS_MAX};
+use proto_model::node::NodeInfo;
+use proto_model::revision::Revision;
+use proto_model::spec::Constraint;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::world::World;

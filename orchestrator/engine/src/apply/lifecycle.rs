@@ -1,6 +1,6 @@
 //! `ctl stop`, `start` and `restart`. Only a restart makes a release.
 
-use proto::id::{ProjectName, ServiceKey, ServiceName};
+use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

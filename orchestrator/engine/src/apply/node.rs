@@ -1,10 +1,10 @@
 //! Commands about nodes.
 
-use proto::id::{NodeId, TaskId};
-use proto::identity::Subject;
-use proto::limits::REMOVED_NODES_KEPT;
-use proto::node::{NodeConditions, NodeInfo};
-use proto::revision::{Revision, Time};
+use proto_model::id::{NodeId, TaskId};
+use proto_model::identity::Subject;
+use proto_model::limits::REMOVED_NODES_KEPT;
+use proto_model::node::{NodeConditions, NodeInfo};
+use proto_model::revision::{Revision, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 //! Nodes that are removed: their certificates, who comes back, and what an offered token is good for.
 
-use proto::id::NodeId;
-use proto::identity::Subject;
-use proto::limits::REMOVED_NODES_KEPT;
-use proto::node::NodeInfo;
-use proto::revision::Wall;
+use proto_model::id::NodeId;
+use proto_model::identity::Subject;
+use proto_model::limits::REMOVED_NODES_KEPT;
+use proto_model::node::NodeInfo;
+use proto_model::revision::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::world::World;

@@ -1,8 +1,8 @@
 //! `ctl run`: a one-off service, copied from another. Being a service gives it placement, networks, secrets and logs.
 
-use proto::id::{ServiceKey, ServiceName};
-use proto::label::AWAITS_ATTACH;
-use proto::spec::{ContainerSpec, EndpointMode, HealthSpec, Hooks, RestartPolicy, ServiceSpec};
+use proto_model::id::{ServiceKey, ServiceName};
+use proto_model::label::AWAITS_ATTACH;
+use proto_model::spec::{ContainerSpec, EndpointMode, HealthSpec, Hooks, RestartPolicy, ServiceSpec};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

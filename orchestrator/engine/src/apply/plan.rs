@@ -1,8 +1,8 @@
 //! Applies a plan from `reconcile`. Each change is accepted or rejected on its own preconditions.
 
-use proto::assignment::{Desired, Verdict};
-use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
-use proto::task_state::TaskStatus;
+use proto_model::assignment::{Desired, Verdict};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::task_state::TaskStatus;
 use std::net::IpAddr;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Operator commands that apply, scale and delete projects and services.
 
-use proto::id::{ProjectName, ServiceKey};
-use proto::limits::REPLICAS_MAX;
-use proto::spec::ProjectSpec;
+use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::limits::REPLICAS_MAX;
+use proto_model::spec::ProjectSpec;
 use std::sync::Arc;
 
 use super::release::{NewRelease, admit_and_put, mark_removing, next_release, present, put_release, put_services};

@@ -1,6 +1,6 @@
 //! Rejects commands that make no sense for a stopped or one-off service.
 
-use proto::id::ServiceKey;
+use proto_model::id::ServiceKey;
 
 use crate::model::{Lifecycle, Service};
 use crate::outcome::{FieldProblem, Outcome, Rejection};

@@ -1,8 +1,8 @@
 //! Stores a project's spec as a new release, and creates, updates or removes its services to match.
 
-use proto::id::{ServiceKey, ServiceName, Slot};
-use proto::limits::RELEASES_KEPT;
-use proto::spec::{ProjectSpec, ServiceSpec, VolumeSpec};
+use proto_model::id::{ServiceKey, ServiceName, Slot};
+use proto_model::limits::RELEASES_KEPT;
+use proto_model::spec::{ProjectSpec, ServiceSpec, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -169,7 +169,7 @@ fn put_service(
     let mut spec_hash = spec_hash(state, present.as_deref(), wanted, &volumes);
     // Force new containers for an unchanged spec by deriving a new hash. It persists until the spec changes.
     if restarts && present.as_ref().is_some_and(|p| !p.removing && p.spec_hash == spec_hash) {
-        spec_hash = proto::digest::short_hash(&(&spec_hash, release));
+        spec_hash = proto_model::digest::short_hash(&(&spec_hash, release));
     }
     let change = match present.as_deref() {
         None => ServiceChange::Created,

@@ -1,6 +1,6 @@
 //! Identifies a client's request, so that a retry gets the outcome of the first attempt.
 
-use proto::digest::hash_u64;
+use proto_model::digest::hash_u64;
 
 use crate::command::{Command, Stamped};
 use crate::state::hash::hash_encoded;

@@ -1,7 +1,7 @@
 //! Applies rollout transitions from plans (fail, pause, roll back, finish) and operators (pause, resume, undo).
 
-use proto::id::{ServiceKey, ServiceName, Slot, TaskId};
-use proto::task_state::TaskStatus;
+use proto_model::id::{ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::task_state::TaskStatus;
 use std::sync::Arc;
 
 use super::release::{self, NewRelease};
@@ -186,7 +186,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
 }
 
 /// The project's spec with the services changed by `release` restored, and the list of those services.
-fn restored(state: &State, project: &Project, release: u64) -> (proto::spec::ProjectSpec, Vec<Arc<Service>>) {
+fn restored(state: &State, project: &Project, release: u64) -> (proto_model::spec::ProjectSpec, Vec<Arc<Service>>) {
     let mut spec = (**project.spec()).clone();
     let mut changed = Vec::new();
     for service in state.services_of(&project.name).filter(|s| !s.removing) {
@@ -310,7 +310,7 @@ fn earlier<'a>(
     project: &'a Project,
     service: &Service,
     to: Option<u64>,
-) -> Result<(u64, &'a proto::spec::ProjectSpec), String> {
+) -> Result<(u64, &'a proto_model::spec::ProjectSpec), String> {
     let name: &ServiceName = &service.key.service;
     let kept = || {
         let numbers: Vec<String> = project.releases.iter().map(|r| r.number.to_string()).collect();

@@ -1,6 +1,6 @@
 //! Starts a rollout when a service changes, superseding any unfinished one.
 
-use proto::id::ServiceKey;
+use proto_model::id::ServiceKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

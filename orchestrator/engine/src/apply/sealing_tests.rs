@@ -1,7 +1,7 @@
 //! A rotation, step by step and out of step: whatever comes when, nothing is left that no key opens.
 
-use proto::id::{BlobDigest, ServerId};
-use proto::spec::BlobKind;
+use proto_model::id::{BlobDigest, ServerId};
+use proto_model::spec::BlobKind;
 
 use super::world::{World, stamped};
 use crate::model::{Authority, Content, RotationPhase, SealedPart, ServerInfo};

@@ -2,9 +2,9 @@
 //!
 //! The voter set is Raft membership and is not stored in State.
 
-use proto::id::ServerId;
-use proto::identity::Subject;
-use proto::limits::REMOVED_SERVERS_KEPT;
+use proto_model::id::ServerId;
+use proto_model::identity::Subject;
+use proto_model::limits::REMOVED_SERVERS_KEPT;
 use std::sync::Arc;
 
 use super::{done, sealing};
@@ -80,7 +80,7 @@ mod tests {
     use crate::command::Enrolling;
     use crate::model::{Grant, Token};
     use crate::state::FIRST_RELEASE;
-    use proto::revision::Wall;
+    use proto_model::revision::Wall;
 
     const TOKEN: u64 = 1;
 

@@ -1,9 +1,9 @@
 //! Applies the task statuses that agents report, ignoring stale ones.
 
-use proto::assignment::Desired;
-use proto::cause::Cause;
-use proto::id::{NodeId, TaskId};
-use proto::task_state::{Health, Phase, TaskStatus};
+use proto_model::assignment::Desired;
+use proto_model::cause::Cause;
+use proto_model::id::{NodeId, TaskId};
+use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::{done, rollout};

@@ -1,6 +1,6 @@
 //! What operators do to volumes, and what becomes of those that a task leaves behind on a lost node.
 
-use proto::id::{NodeId, Slot};
+use proto_model::id::{NodeId, Slot};
 use std::sync::Arc;
 
 use super::{Refused, done};

@@ -1,7 +1,7 @@
 //! A State and all that was applied to it, for the tests of what applies commands: each family adds its own words.
 
-use proto::id::ClusterId;
-use proto::revision::{Time, Wall};
+use proto_model::id::ClusterId;
+use proto_model::revision::{Time, Wall};
 
 use crate::model::{Asker, Ranges};
 use crate::outcome::{Outcome, Rejection};

@@ -1,6 +1,6 @@
 //! Forecasts what draining a node does with each of its tasks: where it goes, or why it stays.
 
-use proto::id::{NodeId, TaskId};
+use proto_model::id::{NodeId, TaskId};
 
 use crate::model::{Service, Task};
 use crate::moves::{active_on, obstacle, stops_first};

@@ -2,8 +2,8 @@
 //!
 //! Pure. Uses the scheduler's own filters. Called by `explain` and `why`.
 
-use proto::id::Slot;
-use proto::states::TaskState;
+use proto_model::id::Slot;
+use proto_model::states::TaskState;
 
 use super::unplaced::NoNode;
 use super::{Explanation, task as summarize_task};

@@ -1,6 +1,6 @@
 //! Words for tasks whose node is lost or in trouble.
 
-use proto::id::NodeId;
+use proto_model::id::NodeId;
 
 use super::removal_hint;
 use crate::failover::{self, BRAKE_MS, Hold};

@@ -2,13 +2,13 @@
 //!
 //! Pure, like the rest of the engine; `api` turns it into answers.
 
-use proto::assignment::Desired;
-use proto::cause::{Cause, WAITS_FOR_NODE};
-use proto::id::{ServiceKey, Slot};
-use proto::node::ForwardStatus;
-use proto::spec::DependencyCondition;
-use proto::states::{ServiceState, TaskState};
-use proto::task_state::{Health, Phase, TaskStatus};
+use proto_model::assignment::Desired;
+use proto_model::cause::{Cause, WAITS_FOR_NODE};
+use proto_model::id::{ServiceKey, Slot};
+use proto_model::node::ForwardStatus;
+use proto_model::spec::DependencyCondition;
+use proto_model::states::{ServiceState, TaskState};
+use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeSet;
 
 use super::model::{Node, Service, Task};

@@ -2,10 +2,10 @@
 //!
 //! Pure. Uses the scheduler's own filters, as `unplaced` does. Called by `api`.
 
-use proto::id::{NodeId, ProjectName};
-use proto::limits::LEASE_MS;
-use proto::revision::Wall;
-use proto::states::{NodeState, TaskState};
+use proto_model::id::{NodeId, ProjectName};
+use proto_model::limits::LEASE_MS;
+use proto_model::revision::Wall;
+use proto_model::states::{NodeState, TaskState};
 use std::collections::BTreeMap;
 
 use super::{Explanation, NOTHING_TO_DO, Summary, global, port_problem_of};

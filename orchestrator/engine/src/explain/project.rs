@@ -2,9 +2,9 @@
 //!
 //! Pure. Reuses the explanations of the individual services. Called by `api`.
 
-use proto::id::ProjectName;
-use proto::revision::Wall;
-use proto::states::ServiceState;
+use proto_model::id::ProjectName;
+use proto_model::revision::Wall;
+use proto_model::states::ServiceState;
 
 use super::{Explanation, NOTHING_TO_DO, Summary, service as summarize_service};
 use crate::model::{Origin, Project, Service};

@@ -1,9 +1,9 @@
 //! The answer of `ctl why A B`: whether one service reaches another, and what to do if not.
 
-use proto::endpoint::OPEN_NETWORK;
-use proto::id::{NodeId, ServiceKey};
-use proto::overlay::OverlayNode;
-use proto::task_state::Phase;
+use proto_model::endpoint::OPEN_NETWORK;
+use proto_model::id::{NodeId, ServiceKey};
+use proto_model::overlay::OverlayNode;
+use proto_model::task_state::Phase;
 use std::collections::BTreeSet;
 
 use super::Explanation;

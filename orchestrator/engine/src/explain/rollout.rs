@@ -2,9 +2,9 @@
 //!
 //! Pure. Uses the time of the last command, since timeouts take effect only through commands.
 
-use proto::id::Slot;
-use proto::revision::Wall;
-use proto::states::ServiceState;
+use proto_model::id::Slot;
+use proto_model::revision::Wall;
+use proto_model::states::ServiceState;
 
 use super::{Explanation, Summary, counts, span};
 use crate::model::{Rollout, RolloutState, Service};

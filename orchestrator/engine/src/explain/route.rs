@@ -1,8 +1,8 @@
 //! The state of a route, for `ctl get routes` and `ctl why HOST`.
 
-use proto::id::ServiceKey;
-use proto::revision::Wall;
-use proto::route::{Route, wildcard_of};
+use proto_model::id::ServiceKey;
+use proto_model::revision::Wall;
+use proto_model::route::{Route, wildcard_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};

@@ -1,6 +1,6 @@
 //! The status of a service that an operator has stopped.
 
-use proto::states::{ServiceState, TaskState};
+use proto_model::states::{ServiceState, TaskState};
 
 use super::{Explanation, Summary};
 use crate::model::Service;

@@ -2,7 +2,7 @@
 //!
 //! Runs `placement::filter::check_node`, so a new filter shows up automatically. Pure. Called by `why` and by dry runs.
 
-use proto::id::{NodeId, Slot};
+use proto_model::id::{NodeId, Slot};
 
 use super::Explanation;
 use crate::model::{Node, Service};

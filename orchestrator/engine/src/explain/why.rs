@@ -2,13 +2,13 @@
 //!
 //! Pure. A task's status covers only its current run, so earlier exits come from the event log. Called by `api`.
 
-use proto::cause::Cause;
-use proto::id::{ServiceKey, Slot};
-use proto::limits::RESTART_BACKOFF_MAX_MS;
-use proto::revision::Wall;
-use proto::spec::{DependencyCondition, RestartPolicy};
-use proto::states::{ServiceState, TaskState};
-use proto::task_state::{Phase, TaskStatus};
+use proto_model::cause::Cause;
+use proto_model::id::{ServiceKey, Slot};
+use proto_model::limits::RESTART_BACKOFF_MAX_MS;
+use proto_model::revision::Wall;
+use proto_model::spec::{DependencyCondition, RestartPolicy};
+use proto_model::states::{ServiceState, TaskState};
+use proto_model::task_state::{Phase, TaskStatus};
 
 use super::global;
 use super::unplaced::{self, NoNode};

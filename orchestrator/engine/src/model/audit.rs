@@ -1,6 +1,6 @@
 //! The record types of the audit log.
 
-use proto::revision::{Revision, Wall};
+use proto_model::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 
 /// The authenticated caller and its address, stored with a command in the Raft log.

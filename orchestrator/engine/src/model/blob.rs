@@ -1,8 +1,8 @@
 //! Content of configs and secrets, addressed by digest. Secrets are sealed before they reach a command.
 
-use proto::id::BlobDigest;
-use proto::revision::{Revision, Time};
-use proto::spec::BlobKind;
+use proto_model::id::BlobDigest;
+use proto_model::revision::{Revision, Time};
+use proto_model::spec::BlobKind;
 use serde::{Deserialize, Serialize};
 
 /// One config's or secret's content.

@@ -1,6 +1,6 @@
 //! Cluster events for users, kept in a ring buffer in State.
 
-use proto::revision::{Revision, Wall};
+use proto_model::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

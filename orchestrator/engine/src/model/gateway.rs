@@ -1,9 +1,9 @@
 //! The gateway's part of State. Keys are secrets among the blobs, and are sealed and rotated with them.
 
 use imbl::OrdMap;
-use proto::id::{BlobDigest, ServiceKey};
-use proto::revision::Wall;
-use proto::route::{AcmeChallenge, GatewaySettings};
+use proto_model::id::{BlobDigest, ServiceKey};
+use proto_model::revision::Wall;
+use proto_model::route::{AcmeChallenge, GatewaySettings};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
 //! The cluster's CA, join tokens, and enrolled identities.
 
-use proto::id::{NodeId, ProjectName};
-use proto::identity::{OperatorName, OperatorRole, Subject};
-use proto::revision::{Revision, Wall};
-use proto::states::TokenState;
+use proto_model::id::{NodeId, ProjectName};
+use proto_model::identity::{OperatorName, OperatorRole, Subject};
+use proto_model::revision::{Revision, Wall};
+use proto_model::states::TokenState;
 use serde::{Deserialize, Serialize};
 
 use super::{Content, as_bytes};

@@ -1,6 +1,6 @@
 //! What operators decide about a service beside its spec: that it is stopped, or that it runs once.
 
-use proto::id::ServiceName;
+use proto_model::id::ServiceName;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Address ranges of the cluster and how nodes and tasks get theirs.
 
-use proto::assignment::NodeNetwork;
-use proto::ranges;
+use proto_model::assignment::NodeNetwork;
+use proto_model::ranges;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 

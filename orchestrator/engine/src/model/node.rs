@@ -1,8 +1,8 @@
 //! A host with an agent, as State knows it.
 
-use proto::assignment::{NodeNetwork, Verdict};
-use proto::node::{NodeConditions, NodeInfo};
-use proto::revision::{Revision, Time, Uid, Wall};
+use proto_model::assignment::{NodeNetwork, Verdict};
+use proto_model::node::{NodeConditions, NodeInfo};
+use proto_model::revision::{Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,6 +97,6 @@ impl Node {
 
     /// All labels, with operators' labels overriding the agent's.
     pub fn labels(&self) -> BTreeMap<&str, &str> {
-        proto::label::of_node(self.info.labels.iter(), &self.labels)
+        proto_model::label::of_node(self.info.labels.iter(), &self.labels)
     }
 }

@@ -1,8 +1,8 @@
 //! The unit of apply, rollback and naming.
 
-use proto::id::{ProjectName, ServiceName};
-use proto::revision::{Revision, Uid, Wall};
-use proto::spec::{ProjectSpec, VolumeSpec};
+use proto_model::id::{ProjectName, ServiceName};
+use proto_model::revision::{Revision, Uid, Wall};
+use proto_model::spec::{ProjectSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

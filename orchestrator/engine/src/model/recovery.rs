@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto::assignment::{Assignment, NodeNetwork};
-use proto::endpoint::ServiceEndpoints;
-use proto::id::{NodeId, ServerId, TaskId};
-use proto::node::NodeInfo;
-use proto::revision::{Epoch, Revision};
-use proto::route::Route;
-use proto::spec::PortSpec;
-use proto::task_state::TaskStatus;
+use proto_model::assignment::{Assignment, NodeNetwork};
+use proto_model::endpoint::ServiceEndpoints;
+use proto_model::id::{NodeId, ServerId, TaskId};
+use proto_model::node::NodeInfo;
+use proto_model::revision::{Epoch, Revision};
+use proto_model::route::Route;
+use proto_model::spec::PortSpec;
+use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 
 use super::VolumeKey;

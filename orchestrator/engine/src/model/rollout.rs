@@ -2,10 +2,10 @@
 //!
 //! Plain data. Driven by `reconcile/rollout`, written by `apply/rollout`, described by `explain`.
 
-use proto::id::{ServiceName, Slot, TaskId};
-use proto::revision::{Revision, Time, Wall};
-use proto::spec::{ServiceSpec, VolumeSpec};
-use proto::states::RolloutStatus;
+use proto_model::id::{ServiceName, Slot, TaskId};
+use proto_model::revision::{Revision, Time, Wall};
+use proto_model::spec::{ServiceSpec, VolumeSpec};
+use proto_model::states::RolloutStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

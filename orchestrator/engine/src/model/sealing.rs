@@ -1,6 +1,6 @@
 //! The replicated state of sealing key rotation. Holds only key ids and ciphertext, never a key in plaintext.
 
-use proto::id::BlobDigest;
+use proto_model::id::BlobDigest;
 use serde::{Deserialize, Serialize};
 
 use super::{Content, is_default};

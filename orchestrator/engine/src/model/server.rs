@@ -1,7 +1,7 @@
 //! A control-plane server as recorded in State.
 
-use proto::id::ServerId;
-use proto::revision::{Revision, Wall};
+use proto_model::id::ServerId;
+use proto_model::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 
 use super::is_default;

@@ -1,12 +1,12 @@
 //! A service: a spec with a name and history.
 
-use proto::id::{ServiceKey, ServiceName};
-use proto::revision::{Revision, Uid, Wall};
-use proto::spec::{
+use proto_model::id::{ServiceKey, ServiceName};
+use proto_model::revision::{Revision, Uid, Wall};
+use proto_model::spec::{
     Collision, Dependency, HealthSpec, MountSource, PortMode, PortSpec, ServiceMode, ServiceSpec, UpdateOrder,
     UpdateSpec, VolumeSpec,
 };
-use proto::task_state::Phase;
+use proto_model::task_state::Phase;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -164,15 +164,20 @@ impl fmt::Display for StopFirst {
 
 /// Hash of the container, volumes, host ports and health check. A change triggers a rolling update.
 pub fn replacement_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> String {
-    proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health))
+    proto_model::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health))
 }
 
 /// Like `replacement_hash`, but also covers reservations and the fence. Used since State version 10.
 pub fn whole_hash(spec: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> String {
-    let hash =
-        proto::digest::short_hash(&(&*spec.container, volumes, host_ports(spec), &spec.health, &spec.reservations));
+    let hash = proto_model::digest::short_hash(&(
+        &*spec.container,
+        volumes,
+        host_ports(spec),
+        &spec.health,
+        &spec.reservations,
+    ));
     match spec.failover.lease_ms() {
-        Some(lease_ms) => proto::digest::short_hash(&(hash, lease_ms)),
+        Some(lease_ms) => proto_model::digest::short_hash(&(hash, lease_ms)),
         None => hash,
     }
 }

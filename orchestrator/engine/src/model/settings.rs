@@ -1,6 +1,6 @@
 //! The settings of a cluster, as `ctl cluster settings` changes them.
 
-use proto::limits::LEASE_MS;
+use proto_model::limits::LEASE_MS;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

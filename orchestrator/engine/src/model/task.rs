@@ -1,10 +1,10 @@
 //! A task: one replica placed on one node. It is restarted in place or replaced, but never moved.
 
-use proto::assignment::Desired;
-use proto::id::{NodeId, ServiceKey, Slot, TaskId};
-use proto::revision::{Revision, Time, Uid, Wall};
-use proto::spec::{ContainerSpec, HealthSpec, MountSource, PortSpec, Reservations, VolumeSpec};
-use proto::task_state::{Phase, TaskStatus};
+use proto_model::assignment::Desired;
+use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
+use proto_model::revision::{Revision, Time, Uid, Wall};
+use proto_model::spec::{ContainerSpec, HealthSpec, MountSource, PortSpec, Reservations, VolumeSpec};
+use proto_model::task_state::{Phase, TaskStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;

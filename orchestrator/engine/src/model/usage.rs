@@ -2,7 +2,7 @@
 //!
 //! Derived, never stored. Updated by `state` when a task is added or removed; read by `placement`.
 
-use proto::spec::{PortSpec, Protocol, Reservations};
+use proto_model::spec::{PortSpec, Protocol, Reservations};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 

@@ -1,7 +1,7 @@
 //! A volume on a node: either a project's named volume or a slot's anonymous volume.
 
-use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
-use proto::revision::{Revision, Time, Uid, Wall};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
+use proto_model::revision::{Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
 
 use super::is_default;

@@ -4,7 +4,7 @@
 //! separately. A rejected node is not checked again, because a plan only consumes capacity. A property test verifies
 //! that the result matches a full scan. Used only by `placer`.
 
-use proto::id::NodeId;
+use proto_model::id::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 

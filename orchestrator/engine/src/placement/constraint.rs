@@ -3,7 +3,7 @@
 //! Compose Specification, `deploy.placement` and `platform`; values are compared as Swarm compares them, without regard
 //! to case, and an absent label has the empty value.
 
-use proto::spec::Constraint;
+use proto_model::spec::Constraint;
 use std::borrow::Cow;
 
 use crate::model::Node;

@@ -1,9 +1,9 @@
 //! The scheduler's filters: whether a node can run a task, and if not, why.
 
-use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName};
-use proto::needs::{self, Ability, Lack};
-use proto::node::FEATURE_FENCE;
-use proto::spec::{Constraint, MountSource, PortSpec, ServiceSpec};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
+use proto_model::needs::{self, Ability, Lack};
+use proto_model::node::FEATURE_FENCE;
+use proto_model::spec::{Constraint, MountSource, PortSpec, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,9 +3,9 @@
 //! The usage of existing tasks comes from State's index; only the plan's additions are counted here.
 
 use imbl::OrdMap;
-use proto::id::{NodeId, ProjectName, ServiceKey};
-use proto::revision::Time;
-use proto::spec::{PortSpec, Reservations};
+use proto_model::id::{NodeId, ProjectName, ServiceKey};
+use proto_model::revision::Time;
+use proto_model::spec::{PortSpec, Reservations};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task, Usage};

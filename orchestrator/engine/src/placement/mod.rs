@@ -11,7 +11,7 @@ mod placer;
 mod properties;
 pub mod score;
 
-use proto::id::NodeId;
+use proto_model::id::NodeId;
 use std::collections::BTreeMap;
 
 use super::model::{Node, Service, Task};

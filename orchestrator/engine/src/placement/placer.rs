@@ -2,8 +2,8 @@
 //!
 //! Knows what the plan has added so far. Used by `reconcile`.
 
-use proto::id::NodeId;
-use proto::revision::Time;
+use proto_model::id::NodeId;
+use proto_model::revision::Time;
 
 use super::candidates::{Candidates, Order, load};
 use super::{FreeCapacity, Unplaceable, place};

@@ -3,10 +3,10 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proto::id::{ClusterId, NodeId, ServiceKey, Slot};
-use proto::node::{NodeConditions, NodeInfo};
-use proto::revision::{Time, Wall};
-use proto::spec::{
+use proto_model::id::{ClusterId, NodeId, ServiceKey, Slot};
+use proto_model::node::{NodeConditions, NodeInfo};
+use proto_model::revision::{Time, Wall};
+use proto_model::spec::{
     Constraint, ContainerSpec, Mount, MountSource, PlacementSpec, PortMode, PortSpec, ProjectSpec, Protocol,
     Reservations, ServiceSpec, VolumeSpec,
 };

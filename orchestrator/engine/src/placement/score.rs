@@ -1,7 +1,7 @@
 //! Scores eligible nodes: first by spread preferences, then by fewest tasks of the service, then by load.
 
-use proto::id::NodeId;
-use proto::spec::ServiceSpec;
+use proto_model::id::NodeId;
+use proto_model::spec::ServiceSpec;
 use std::collections::BTreeMap;
 
 use super::FreeCapacity;

@@ -1,7 +1,7 @@
 //! Reference counts of configs and secrets, updated incrementally. `reap` removes the blobs that have none.
 
-use proto::id::BlobDigest;
-use proto::spec::ServiceSpec;
+use proto_model::id::BlobDigest;
+use proto_model::spec::ServiceSpec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

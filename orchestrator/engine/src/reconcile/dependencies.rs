@@ -1,8 +1,8 @@
 //! `depends_on`: once a dependency's condition is met, its gate stays open for the service's generation.
 
-use proto::id::{ServiceKey, ServiceName, Slot};
-use proto::spec::{Dependency, DependencyCondition};
-use proto::task_state::Phase;
+use proto_model::id::{ServiceKey, ServiceName, Slot};
+use proto_model::spec::{Dependency, DependencyCondition};
+use proto_model::task_state::Phase;
 use std::collections::BTreeSet;
 
 use super::draft::Draft;

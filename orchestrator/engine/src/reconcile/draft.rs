@@ -1,7 +1,7 @@
 //! The plan under construction, shared by the reconcile passes. The parent module says who reads each of its sets.
 
-use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
-use proto::revision::Time;
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
+use proto_model::revision::Time;
 use std::collections::BTreeSet;
 
 use super::worklist::Worklist;

@@ -32,7 +32,7 @@
 //!
 //! See `docs/decisions/0025-fence-leases-in-the-log.md` for the reasons, and `docs/hosts.md` for the user's view.
 
-use proto::revision::Time;
+use proto_model::revision::Time;
 
 use super::draft::Draft;
 use super::worklist::Worklist;

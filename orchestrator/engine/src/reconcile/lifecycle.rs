@@ -1,7 +1,7 @@
 //! Stops the tasks of stopped services, dependants first, and clears one-off services away.
 
-use proto::revision::Time;
-use proto::task_state::Phase;
+use proto_model::revision::Time;
+use proto_model::task_state::Phase;
 
 use super::draft::Draft;
 use super::slots::is_on_live_node;

@@ -1,7 +1,7 @@
 //! Marks nodes down when their lease expires, and up when heartbeats resume. Brakes when most fall silent at once.
 
-use proto::limits::HEARTBEAT_MS;
-use proto::revision::Time;
+use proto_model::limits::HEARTBEAT_MS;
+use proto_model::revision::Time;
 
 use super::draft::Draft;
 use crate::failover::{self, BRAKE_MS, Hold, PROBATION_MS};

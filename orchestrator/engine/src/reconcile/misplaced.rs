@@ -4,7 +4,7 @@
 //! A task on an ineligible node stops at once. One that merely has another node's slot number keeps serving until that
 //! slot's own task (of any spec) is ready, unless it blocks other tasks. Called by `replicas` for each service.
 
-use proto::id::Slot;
+use proto_model::id::Slot;
 
 use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, serves};

@@ -41,7 +41,7 @@ mod slots;
 mod volumes;
 mod worklist;
 
-use proto::revision::Time;
+use proto_model::revision::Time;
 
 use super::lease::Leases;
 use super::plan::Plan;

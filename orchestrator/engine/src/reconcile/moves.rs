@@ -1,7 +1,7 @@
 //! Begins the moves of a drain or a rebalancing, paced by `update_config`. `duplicates` ends them.
 
-use proto::id::ServiceKey;
-use proto::revision::Time;
+use proto_model::id::ServiceKey;
+use proto_model::revision::Time;
 use std::collections::BTreeSet;
 
 use super::draft::Draft;

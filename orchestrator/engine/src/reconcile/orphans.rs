@@ -1,6 +1,6 @@
 //! Orphaned containers: stops those whose task has already ended, and keeps and reports the rest.
 
-use proto::assignment::Verdict;
+use proto_model::assignment::Verdict;
 
 use super::draft::Draft;
 use crate::plan::Change;

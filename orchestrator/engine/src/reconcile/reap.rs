@@ -1,7 +1,7 @@
 //! Garbage collection of unreferenced configs and secrets.
 
-use proto::id::BlobDigest;
-use proto::revision::Time;
+use proto_model::id::BlobDigest;
+use proto_model::revision::Time;
 use std::collections::BTreeSet;
 
 use super::draft::Draft;

@@ -1,6 +1,6 @@
 //! Deletion: stops dependants before their dependencies, then removes services, volumes and projects from State.
 
-use proto::id::ServiceKey;
+use proto_model::id::ServiceKey;
 
 use super::draft::Draft;
 use crate::model::{Project, Service};

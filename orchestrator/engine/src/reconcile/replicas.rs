@@ -2,8 +2,8 @@
 //!
 //! Slots with an outdated task are left to `rollout`.
 
-use proto::id::{NodeId, Slot};
-use proto::limits::ESCALATE_AFTER_FAILURES;
+use proto_model::id::{NodeId, Slot};
+use proto_model::limits::ESCALATE_AFTER_FAILURES;
 
 use super::dependencies::may_start;
 use super::draft::Draft;

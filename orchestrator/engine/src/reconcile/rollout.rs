@@ -12,11 +12,11 @@
 //!
 //! Called by `reconcile` before `replicas`. The timers are in `next_deadline`.
 
-use proto::id::{NodeId, Slot};
-use proto::node::FEATURE_PREPARE;
-use proto::revision::Time;
-use proto::spec::FailureAction;
-use proto::task_state::Phase;
+use proto_model::id::{NodeId, Slot};
+use proto_model::node::FEATURE_PREPARE;
+use proto_model::revision::Time;
+use proto_model::spec::FailureAction;
+use proto_model::task_state::Phase;
 use std::collections::BTreeSet;
 
 use super::dependencies::may_start;

@@ -1,9 +1,9 @@
 //! Groups a service's tasks by slot and classifies them for `replicas`, `rollout` and `misplaced`.
 
-use proto::id::Slot;
-use proto::revision::Time;
-use proto::spec::{DependencyCondition, RestartPolicy};
-use proto::task_state::Phase;
+use proto_model::id::Slot;
+use proto_model::revision::Time;
+use proto_model::spec::{DependencyCondition, RestartPolicy};
+use proto_model::task_state::Phase;
 use std::collections::BTreeMap;
 
 use crate::model::{Service, StopFirst, Task};

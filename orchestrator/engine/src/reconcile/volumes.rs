@@ -1,7 +1,7 @@
 //! Keeps tasks off volumes that are being copied or were abandoned, and ends locks that have expired.
 
-use proto::id::NodeId;
-use proto::revision::Time;
+use proto_model::id::NodeId;
+use proto_model::revision::Time;
 use std::collections::BTreeSet;
 
 use super::draft::Draft;

@@ -4,8 +4,8 @@
 //! The plan is the same as with all services: no pass changes a settled service, whatever the time and the leases are.
 //! A new pass that would has to extend `is_settled`. The scenarios and the simulator compare both ways.
 
-use proto::id::{ServiceKey, Slot};
-use proto::limits::ESCALATE_AFTER_FAILURES;
+use proto_model::id::{ServiceKey, Slot};
+use proto_model::limits::ESCALATE_AFTER_FAILURES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

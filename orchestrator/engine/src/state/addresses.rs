@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use proto::revision::Time;
+use proto_model::revision::Time;
 
 use super::State;
 use crate::model::Node;

@@ -4,7 +4,7 @@
 //! Records are immutable and are dropped only when their ring is full. Dropped records are counted.
 
 use imbl::Vector;
-use proto::limits::{AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT};
+use proto_model::limits::{AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -117,7 +117,7 @@ impl RecordRing {
 mod tests {
     use super::*;
     use crate::model::Asker;
-    use proto::revision::{Revision, Wall};
+    use proto_model::revision::{Revision, Wall};
 
     fn record(number: u64, outcome: AuditOutcome) -> AuditRecord {
         AuditRecord {

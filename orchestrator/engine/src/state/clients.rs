@@ -1,8 +1,8 @@
 //! Deduplicates retried commands. Holds the table of State 9, whose logs must replay as they did; `requests` succeeds it.
 
 use imbl::OrdMap;
-use proto::id::RequestId;
-use proto::limits::{CLIENT_SESSIONS_KEPT, OUTCOMES_PER_SESSION_KEPT};
+use proto_model::id::RequestId;
+use proto_model::limits::{CLIENT_SESSIONS_KEPT, OUTCOMES_PER_SESSION_KEPT};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! It leaves out events, the audit, remembered outcomes and causes of failures: their wording depends on the release
 //! that applied the entry, and a snapshot keeps it across upgrades.
 
-use proto::digest::sha256_u64;
+use proto_model::digest::sha256_u64;
 use serde::Serialize;
 
 use super::State;
@@ -76,7 +76,7 @@ fn of_all(items: impl Iterator<Item: Serialize>) -> String {
 mod tests {
     use super::*;
     use crate::model::gateway::ImagePort;
-    use proto::id::ServiceKey;
+    use proto_model::id::ServiceKey;
 
     #[test]
     fn a_table_whose_keys_are_no_strings_is_covered() {

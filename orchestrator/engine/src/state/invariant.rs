@@ -1,9 +1,9 @@
 //! The invariants of State. Checked after each apply in debug builds and by the simulator.
 
-use proto::assignment::Desired;
-use proto::id::NodeId;
-use proto::identity::Subject;
-use proto::limits::{EVENTS_KEPT, NODE_LABELS_MAX, RELEASES_KEPT, REMOVED_NODES_KEPT, REMOVED_SERVERS_KEPT};
+use proto_model::assignment::Desired;
+use proto_model::id::NodeId;
+use proto_model::identity::Subject;
+use proto_model::limits::{EVENTS_KEPT, NODE_LABELS_MAX, RELEASES_KEPT, REMOVED_NODES_KEPT, REMOVED_SERVERS_KEPT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 

@@ -16,9 +16,9 @@ mod volumes;
 
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet, Vector};
-use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, ServiceName, Slot, TaskId};
-use proto::identity::Subject;
-use proto::revision::{Epoch, Revision, Time, Uid, Wall};
+use proto_model::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::identity::Subject;
+use proto_model::revision::{Epoch, Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -392,7 +392,7 @@ impl State {
 
     pub(crate) fn record(&mut self, subject: String, kind: &str, message: String) {
         self.events_made += 1;
-        if self.events.len() >= proto::limits::EVENTS_KEPT {
+        if self.events.len() >= proto_model::limits::EVENTS_KEPT {
             self.events.pop_front();
         }
         let event = Event { revision: self.revision, at: self.wall, subject, kind: kind.to_owned(), message };
@@ -422,7 +422,7 @@ impl State {
         }
         for address in &task.addresses {
             self.by_address.remove(address);
-            self.address_cooldowns.insert(*address, self.clock.after_ms(proto::limits::ADDRESS_REST_MS));
+            self.address_cooldowns.insert(*address, self.clock.after_ms(proto_model::limits::ADDRESS_REST_MS));
         }
     }
 }

@@ -4,9 +4,9 @@
 //! has most, so a flood of ids pushes out only its own.
 
 use imbl::{OrdMap, OrdSet, Vector};
-use proto::digest::hash_u64;
-use proto::id::RequestId;
-use proto::limits::{CLIENT_SESSIONS_KEPT, EVICTED_SESSIONS_KEPT, OUTCOMES_PER_SESSION_KEPT};
+use proto_model::digest::hash_u64;
+use proto_model::id::RequestId;
+use proto_model::limits::{CLIENT_SESSIONS_KEPT, EVICTED_SESSIONS_KEPT, OUTCOMES_PER_SESSION_KEPT};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ impl Requests {
 pub(super) mod tests {
     use super::*;
 
-    pub const DONE: Outcome = Outcome::Done { revision: proto::revision::Revision(5), changed: true };
+    pub const DONE: Outcome = Outcome::Done { revision: proto_model::revision::Revision(5), changed: true };
     pub const FORGOTTEN: Option<Outcome> = Some(Outcome::Rejected(Rejection::Forgotten));
 
     pub(in crate::state) fn request(who: &str, client: u64, sequence: u64) -> Request {

@@ -1,6 +1,6 @@
 //! Queries on State about sealing keys: which is in use, what it encrypts, and which servers have it.
 
-use proto::id::ServerId;
+use proto_model::id::ServerId;
 
 use super::State;
 use crate::model::{RotationPhase, SealedPart, Sealing};

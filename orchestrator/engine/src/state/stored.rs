@@ -1,9 +1,9 @@
 //! The serialized form of State in snapshots. Indexes are left out and rebuilt on load.
 
 use imbl::{OrdMap, OrdSet, Vector};
-use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
-use proto::identity::Subject;
-use proto::revision::{Epoch, Revision, Time, Wall};
+use proto_model::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
+use proto_model::identity::Subject;
+use proto_model::revision::{Epoch, Revision, Time, Wall};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;

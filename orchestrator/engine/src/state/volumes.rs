@@ -2,9 +2,9 @@
 //!
 //! Read-only. State learns of an anonymous volume when an agent first reports a container that has it.
 
-use proto::id::{NodeId, ServiceKey, Slot};
-use proto::spec::ServiceSpec;
-use proto::task_state::Phase;
+use proto_model::id::{NodeId, ServiceKey, Slot};
+use proto_model::spec::ServiceSpec;
+use proto_model::task_state::Phase;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto::assignment::Desired;
-use proto::id::{NodeId, ProjectName, ServiceKey, TaskId};
-use proto::limits::FENCE_LEASE_DEFAULT_MS;
-use proto::spec::ProjectSpec;
+use proto_model::assignment::Desired;
+use proto_model::id::{NodeId, ProjectName, ServiceKey, TaskId};
+use proto_model::limits::FENCE_LEASE_DEFAULT_MS;
+use proto_model::spec::ProjectSpec;
 
 use super::super::{plan, release};
 use super::{service, take_statuses};

@@ -12,9 +12,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto::id::{NodeId, ServerId, TaskId};
-use proto::identity::Subject;
-use proto::revision::{Epoch, Revision};
+use proto_model::id::{NodeId, ServerId, TaskId};
+use proto_model::identity::Subject;
+use proto_model::revision::{Epoch, Revision};
 
 use super::done;
 use super::{node, server, status};

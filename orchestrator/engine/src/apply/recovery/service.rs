@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::assignment::Assignment;
-use proto::endpoint::{OPEN_NETWORK, ServiceEndpoints};
-use proto::id::{NodeId, ServiceKey};
-use proto::limits::REPLICAS_MAX;
-use proto::spec::{
+use proto_model::assignment::Assignment;
+use proto_model::endpoint::{OPEN_NETWORK, ServiceEndpoints};
+use proto_model::id::{NodeId, ServiceKey};
+use proto_model::limits::REPLICAS_MAX;
+use proto_model::spec::{
     Connectivity, Constraint, Failover, NetworkAttachment, OnLost, PortMode, PortSpec, ServiceMode, ServiceSpec,
 };
 

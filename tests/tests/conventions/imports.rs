@@ -1,7 +1,7 @@
 //! Who may import whom.
 
 use super::assert_none;
-use super::source::{Path, paths, tokens};
+use super::source::{Path, paths, tokens, without_tests};
 use super::tree::{File, files, is_test};
 
 /// What an engine may take from the standard library: a module, or one name of it.
@@ -21,9 +21,6 @@ const STD_OF_ENGINES: &[&[&str]] = &[
     &["borrow"],
     &["convert"],
 ];
-
-/// The wire is not vocabulary.
-const NOT_VOCABULARY: [&str; 3] = ["v1", "convert", "*"];
 
 /// Hash order is not the same twice.
 const UNORDERED: [&str; 4] = ["HashMap", "HashSet", "RandomState", "DefaultHasher"];
@@ -72,11 +69,10 @@ fn engine_must_not(path: &Path) -> Option<&'static str> {
     match path.first() {
         "std" | "core" | "alloc" => {
             let allowed = STD_OF_ENGINES.iter().any(|a| rest.starts_with(a));
-            (!allowed).then_some("time, files, sockets, environment and threads are arguments here: take proto::revision::Time, or let the caller do it")
+            (!allowed).then_some("time, files, sockets, environment and threads are arguments here: take proto_model::revision::Time, or let the caller do it")
         }
-        "proto" => rest.first().is_none_or(|module| NOT_VOCABULARY.contains(module)).then_some(
-            "take the vocabulary (proto::spec, proto::id, ...); the APIs convert messages, by proto::convert",
-        ),
+        "proto" => Some("take the plain types of proto_model; the APIs convert messages, by proto::convert"),
+        "proto_model" => rest.first().is_none_or(|module| *module == "*").then_some("name what you take from it"),
         _ => None,
     }
 }
@@ -145,7 +141,7 @@ const RESTRICTIONS: &[Restriction] = &[
     },
     Restriction {
         name: &["crate", "server"],
-        within: "orchestrator/",
+        within: "orchestrator/src/",
         may: &["orchestrator/src/program.rs"],
         instead: "`server` is the composition root: take what you need as an argument",
     },
@@ -201,6 +197,20 @@ fn engines_take_nothing_that_acts() {
     assert_none(&broken);
 }
 
+/// State's tables are visible in the whole engine, so the compiler alone would let any module write them.
+#[test]
+fn only_apply_writes_state() {
+    let engine = "orchestrator/engine/src/";
+    let writes = |file: &File| {
+        without_tests(&tokens(&file.text)).windows(2).any(|pair| pair[0].text == "mut" && pair[1].text == "State")
+    };
+    let writers = files(".rs").into_iter().filter(|f| f.path.starts_with(engine) && !is_test(&f.path) && writes(f));
+    let (inside, outside): (Vec<File>, Vec<File>) =
+        writers.partition(|f| ["apply/", "state/"].iter().any(|module| f.path[engine.len()..].starts_with(module)));
+    assert!(inside.len() > 10, "only {} writers were found", inside.len());
+    assert_none(&Vec::from_iter(outside.iter().map(|f| format!("{}: takes `&mut State`: propose a command", f.path))));
+}
+
 #[test]
 fn each_room_keeps_its_crates_and_its_neighbours() {
     let product: Vec<File> = files(".rs").into_iter().filter(|f| !is_test(&f.path)).collect();
@@ -240,13 +250,14 @@ fn an_engine_that_acts_is_noticed() {
         "use proto::v1;",
         "use proto::convert::wire;",
         "use proto::*;",
+        "use proto_model::*;",
         "fn f() { eprintln!(\"a\"); }",
     ] {
         assert_eq!(broken(bad), 1, "{bad}");
     }
     for good in [
         "use std::collections::{BTreeMap, BTreeSet};\nuse std::net::IpAddr;",
-        "use serde::{Deserialize, Serialize};\nuse imbl::OrdMap;\nuse proto::spec::ServiceSpec;",
+        "use serde::{Deserialize, Serialize};\nuse imbl::OrdMap;\nuse proto_model::spec::ServiceSpec;",
         "use crate::state::State;\nuse super::super::plan;",
         "// std::time::Instant\nconst A: &str = \"std::fs\";\nfn f(t: Time) { u64::from(1); t.raft(); }",
     ] {
