@@ -6,6 +6,7 @@ use proto::route::{GatewaySettings, Route, RouteScheme, wildcard_of};
 use proto::v1;
 
 use super::Api;
+use crate::certificates::{expiry, uncovered_name};
 use crate::engine::State;
 use crate::engine::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
 use crate::engine::gateway::port;
@@ -44,11 +45,17 @@ impl Api {
         route: &Route,
         rule: &Rule,
     ) -> v1::RouteStatus {
-        let (now, own) = (self.clock.wall(), self.own_certificate(state, route));
+        let (now, secret) = (self.clock.wall(), route.certificate.first());
+        let pem = secret.and_then(|secret| self.sealer.unseal(state.blob(&BlobDigest(secret.digest.clone()))?).ok());
+        let own = secret.map(|secret| v1::CertificateStatus {
+            name: secret.name.clone(),
+            issuer: "secret".to_owned(),
+            expires_at_unix_ms: pem.as_ref().and_then(|pem| expiry(pem)).unwrap_or_default().0,
+        });
         let mut verdict = route_verdict(state, all, key, route, now);
         if let (Some(own), "ready") = (&own, verdict.state)
             && let Some(flaw) = ((1..now.0).contains(&own.expires_at_unix_ms).then(|| "has expired".to_owned()))
-                .or_else(|| self.uncovered_host(state, route).map(|host| format!("is not for {host}")))
+                .or_else(|| uncovered_name(pem.as_ref()?, route.claims()).map(|host| format!("is not for {host}")))
         {
             let cause = format!("the certificate in secret `{}` {flaw}", own.name);
             verdict = RouteVerdict { state: "degraded", cause, next: "replace its file and apply".to_owned() };
@@ -71,19 +78,6 @@ impl Api {
             ready_tasks: ready_tasks(state, key) as u32,
             certificates: managed.chain(own).collect(),
         }
-    }
-
-    fn uncovered_host(&self, state: &State, route: &Route) -> Option<String> {
-        let blob = state.blob(&BlobDigest(route.certificate.first()?.digest.clone()))?;
-        let pem = self.sealer.unseal(blob).ok()?;
-        crate::certificates::uncovered_name(&pem, route.claims())
-    }
-
-    fn own_certificate(&self, state: &State, route: &Route) -> Option<v1::CertificateStatus> {
-        let secret = route.certificate.first()?;
-        let pem = state.blob(&BlobDigest(secret.digest.clone())).and_then(|blob| self.sealer.unseal(blob).ok());
-        let expires_at_unix_ms = pem.and_then(|pem| crate::certificates::expiry(&pem)).unwrap_or_default().0;
-        Some(v1::CertificateStatus { name: secret.name.clone(), issuer: "secret".to_owned(), expires_at_unix_ms })
     }
 }
 
