@@ -2,11 +2,12 @@
 //!
 //! `api/metrics` serves the same text. The file is replaced atomically every ten seconds. Started by `server`.
 
-use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use proto_metrics::Kind::{self, Counter, Gauge};
+use proto_metrics::{Labels, Page};
 use tokio_util::sync::CancellationToken;
 
 use crate::raft::{RaftHandle, RaftMetrics};
@@ -45,67 +46,66 @@ async fn write(file: &Path, text: String) -> std::io::Result<()> {
 }
 
 /// A metric's name, help text, type and value.
-struct Metric(&'static str, &'static str, &'static str, f64);
+struct Metric(&'static str, &'static str, Kind, f64);
 
 /// Renders the metrics in Prometheus' text format.
 pub(crate) fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
     let number = |n: u64| n as f64;
     let seconds = |us: u64| us as f64 / 1e6;
     let metrics = [
-        Metric("wherry_server_leads", "Whether this server leads.", "gauge", number(u64::from(leads))),
-        Metric("wherry_server_votes", "1 if a voter.", "gauge", number(u64::from(raft.voters.contains(&raft.id)))),
-        Metric("wherry_leader_known", "1 if a leader is known.", "gauge", number(u64::from(raft.leader.is_some()))),
-        Metric("wherry_voters", "Servers that vote.", "gauge", raft.voters.len() as f64),
-        Metric("wherry_raft_term", "The current Raft term.", "counter", number(raft.term)),
+        Metric("wherry_server_leads", "Whether this server leads.", Gauge, number(u64::from(leads))),
+        Metric("wherry_server_votes", "1 if a voter.", Gauge, number(u64::from(raft.voters.contains(&raft.id)))),
+        Metric("wherry_leader_known", "1 if a leader is known.", Gauge, number(u64::from(raft.leader.is_some()))),
+        Metric("wherry_voters", "Servers that vote.", Gauge, raft.voters.len() as f64),
+        Metric("wherry_raft_term", "The current Raft term.", Counter, number(raft.term)),
         Metric(
             "wherry_raft_last_log_index",
             "Index of the last log entry on disk.",
-            "gauge",
+            Gauge,
             number(raft.last_log.unwrap_or(0)),
         ),
         Metric(
             "wherry_raft_applied_index",
             "The last entry applied: committed, and in State.",
-            "gauge",
+            Gauge,
             number(raft.applied.unwrap_or(0)),
         ),
         Metric(
             "wherry_state_mismatches",
             "Servers whose State differs from this one's.",
-            "gauge",
+            Gauge,
             number(raft.state_mismatches),
         ),
-        Metric("wherry_state_revision", "Commands applied.", "counter", number(revision)),
+        Metric("wherry_state_revision", "Commands applied.", Counter, number(revision)),
         Metric(
             "wherry_commands_passed_on_total",
             "Operator commands forwarded to a leader and answered.",
-            "counter",
+            Counter,
             number(raft.passed_on),
         ),
-        Metric("wherry_raft_syncs_total", "Syncs of the log since the start.", "counter", number(raft.sync.count)),
+        Metric("wherry_raft_syncs_total", "Syncs of the log since the start.", Counter, number(raft.sync.count)),
         Metric(
             "wherry_raft_sync_median_seconds",
             "Median duration of the last 256 syncs.",
-            "gauge",
+            Gauge,
             seconds(raft.sync.p50_us),
         ),
         Metric(
             "wherry_raft_sync_p99_seconds",
             "99th percentile of the duration of the last 256 syncs.",
-            "gauge",
+            Gauge,
             seconds(raft.sync.p99_us),
         ),
     ];
-    let mut text = String::new();
-    for Metric(name, what, kind, value) in metrics {
-        let _ = writeln!(text, "# HELP {name} {what}\n# TYPE {name} {kind}\n{name}{{server=\"{}\"}} {value}", raft.id);
+    let of_leader = raft.quorum_ack_age_ms.filter(|_| leads).map(|ms| {
+        let help = "Since a majority last answered this leader.";
+        Metric("wherry_raft_majority_answered_seconds", help, Gauge, ms as f64 / 1e3)
+    });
+    let (mut page, labels) = (Page::default(), Labels::of("server", raft.id));
+    for Metric(name, help, kind, value) in metrics.into_iter().chain(of_leader) {
+        page.family(name, kind, help).sample(&labels, value);
     }
-    if let Some(ms) = raft.quorum_ack_age_ms.filter(|_| leads) {
-        let name = "wherry_raft_majority_answered_seconds";
-        let _ = writeln!(text, "# HELP {name} Since a majority last answered this leader.\n# TYPE {name} gauge");
-        let _ = writeln!(text, "{name}{{server=\"{}\"}} {}", raft.id, ms as f64 / 1e3);
-    }
-    text
+    page.into_text()
 }
 
 #[cfg(test)]

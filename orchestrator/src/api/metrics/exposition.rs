@@ -3,7 +3,7 @@
 use proto::id::TaskId;
 use proto::states::{NodeState, ServiceState};
 use proto::v1::{self, UsageSample};
-use std::fmt::Write;
+use proto_metrics::{Kind, Labels, Page};
 
 use crate::engine::State;
 use crate::engine::model::Node;
@@ -53,14 +53,14 @@ const OF_NODES: &[Family<v1::Node>] = &[
 ];
 
 pub(super) fn cluster(snapshot: &v1::Snapshot) -> String {
-    let of = |key: &v1::ServiceKey| labels(&[("project", &key.project), ("service", &key.service)]);
+    let of = |key: &v1::ServiceKey| Labels::of("project", &key.project).and("service", &key.service);
     let services = snapshot.services.iter().filter(|s| !s.one_off).filter_map(|s| Some((of(s.key.as_ref()?), s)));
     let tasks = snapshot.tasks.iter().filter_map(|task| {
-        let own = labels(&[("slot", &task.slot.to_string()), ("id", &TaskId(task.id).to_string())]);
-        Some((format!("{},{own}", of(task.service.as_ref()?)), task.status.as_ref()?))
+        let labels = of(task.service.as_ref()?).and("slot", task.slot).and("id", TaskId(task.id));
+        Some((labels, task.status.as_ref()?))
     });
     let nodes =
-        snapshot.nodes.iter().filter_map(|node| Some((labels(&[("node", &node.info.as_ref()?.hostname)]), node)));
+        snapshot.nodes.iter().filter_map(|node| Some((Labels::of("node", &node.info.as_ref()?.hostname), node)));
     render(OF_SERVICES, services) + &render(OF_TASKS, tasks) + &render(OF_NODES, nodes)
 }
 
@@ -72,34 +72,25 @@ pub(super) fn node(state: &State, node: &Node, series: &[v1::UsageSeries]) -> St
             .container_name
             .clone()
             .unwrap_or_else(|| proto::label::container_name(&task.service, task.slot));
-        let labels = labels(&[
-            ("id", &task.id.to_string()),
-            ("name", &name),
-            ("image", &task.container.image),
-            ("container_label_com_docker_compose_project", task.service.project.as_str()),
-            ("container_label_com_docker_compose_service", task.service.service.as_str()),
-        ]);
+        let labels = Labels::of("id", task.id)
+            .and("name", name)
+            .and("image", &task.container.image)
+            .and("container_label_com_docker_compose_project", task.service.project.as_str())
+            .and("container_label_com_docker_compose_service", task.service.service.as_str());
         Some((labels, series.samples.last()?))
     });
-    let own = || labels(&[("node", &node.info.hostname)]);
+    let own = || Labels::of("node", &node.info.hostname);
     let host =
         series.iter().find(|series| series.service.is_none()).and_then(|series| Some((own(), series.samples.last()?)));
     render(OF_CONTAINERS, containers) + &render(OF_HOSTS, host) + &render(OF_CAPACITY, [(own(), node)])
 }
 
-fn render<'a, T: 'a>(families: &[Family<T>], items: impl IntoIterator<Item = (String, &'a T)>) -> String {
-    let (items, mut text) = (Vec::from_iter(items), String::new());
+fn render<'a, T: 'a>(families: &[Family<T>], items: impl IntoIterator<Item = (Labels, &'a T)>) -> String {
+    let (items, mut page) = (Vec::from_iter(items), Page::default());
     for (name, help, value) in families {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for (labels, item) in &items {
-            let _ = writeln!(text, "{name}{{{labels}}} {}", value(item));
-        }
+        let kind = if name.ends_with("_total") { Kind::Counter } else { Kind::Gauge };
+        let mut family = page.family(name, kind, help);
+        items.iter().for_each(|(labels, item)| family.sample(labels, value(item)));
     }
-    text
-}
-
-fn labels(pairs: &[(&str, &str)]) -> String {
-    let escaped = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    pairs.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect::<Vec<_>>().join(",")
+    page.into_text()
 }

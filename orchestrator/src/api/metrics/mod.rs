@@ -72,7 +72,7 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
         }
     };
     let mut response = Response::new(Body::new(text));
-    let kind = if name == "targets" { "application/json" } else { "text/plain; version=0.0.4; charset=utf-8" };
+    let kind = if name == "targets" { "application/json" } else { proto_metrics::CONTENT_TYPE };
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     Ok(response)
 }
