@@ -5,18 +5,14 @@ use proto::revision::Wall;
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use rustls::server::ParsedCertificate;
-use yasna::models::{GeneralizedTime, TaggedDerValue, UTCTime};
-
-/// The object identifier 2.5.29.35.
-const AUTHORITY_KEY_IDENTIFIER: &[u8] = &[0x55, 0x1d, 0x23];
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::Decode;
+use x509_cert::ext::pkix::AuthorityKeyIdentifier;
 
 /// Of the first certificate in a chain.
 pub fn expiry(pem: &[u8]) -> Option<Wall> {
-    let end = parts(fields(pem)?.get(4)?)?.pop()?;
-    Some(wall(match end.tag() {
-        yasna::tags::TAG_UTCTIME => *UTCTime::parse(end.value())?.datetime(),
-        _ => *GeneralizedTime::parse(end.value())?.datetime(),
-    }))
+    let end = first_certificate(pem)?.tbs_certificate().validity().not_after;
+    Some(Wall(end.to_unix_duration().as_secs() * 1_000))
 }
 
 /// The first of these hosts and wildcards for which clients would refuse the first certificate in a chain.
@@ -31,27 +27,61 @@ pub fn uncovered_name(pem: &[u8], names: Vec<String>) -> Option<String> {
 
 /// What its authority knows it by (RFC 9773, 4.1).
 pub(super) fn identifier(pem: &[u8]) -> Option<CertificateIdentifier<'static>> {
-    let fields = fields(pem)?;
-    let extensions = sequence(fields.last()?.value())?;
-    let is_wanted =
-        |parts: &Vec<TaggedDerValue>| parts.first().is_some_and(|id| id.value() == AUTHORITY_KEY_IDENTIFIER);
-    let authority = sequence(extensions.iter().filter_map(parts).find(is_wanted)?.last()?.value())?;
-    Some(CertificateIdentifier::new(authority.first()?.value().into(), fields.get(1)?.value().into()))
+    let certificate = first_certificate(pem)?;
+    let fields = certificate.tbs_certificate();
+    let (_, authority) = fields.get_extension::<AuthorityKeyIdentifier>().ok()??;
+    let (key, serial) = (authority.key_identifier?, fields.serial_number());
+    Some(CertificateIdentifier::new(key.as_bytes().into(), serial.as_bytes().into()))
 }
 
 pub(super) fn wall(at: time::OffsetDateTime) -> Wall {
     Wall(u64::try_from(at.unix_timestamp()).unwrap_or(0) * 1_000)
 }
 
-/// Version, serial, algorithm, issuer, validity, ..., extensions.
-fn fields(pem: &[u8]) -> Option<Vec<TaggedDerValue>> {
-    parts(sequence(&CertificateDer::from_pem_slice(pem).ok()?)?.first()?)
+/// `Raw`, because private CAs issue longer serial numbers than RFC 5280 allows, and clients accept them.
+fn first_certificate(pem: &[u8]) -> Option<CertificateInner<Raw>> {
+    CertificateInner::from_der(&CertificateDer::from_pem_slice(pem).ok()?).ok()
 }
 
-fn parts(value: &TaggedDerValue) -> Option<Vec<TaggedDerValue>> {
-    sequence(&yasna::construct_der(|writer| writer.write_tagged_der(value)))
-}
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, KeyIdMethod, KeyPair, date_time_ymd};
 
-fn sequence(der: &[u8]) -> Option<Vec<TaggedDerValue>> {
-    yasna::parse_der(der, |reader| reader.collect_sequence_of(|item| item.read_tagged_der())).ok()
+    use super::*;
+
+    /// In PEM, with its key in front.
+    fn certificate(change: impl FnOnce(&mut CertificateParams)) -> Vec<u8> {
+        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new(["a.test".to_owned()]).unwrap());
+        change(&mut params);
+        (key.serialize_pem() + &params.self_signed(&key).unwrap().pem()).into_bytes()
+    }
+
+    #[test]
+    fn the_expiry_of_the_first_certificate_is_read_in_both_encodings_of_time() {
+        // UTCTime ends with 2049.
+        for year in [2049, 2050, 9999] {
+            let end = date_time_ymd(year, 12, 31);
+            let chain = [certificate(|params| params.not_after = end), certificate(|_| ())].concat();
+            assert_eq!(expiry(&chain), Some(wall(end)));
+        }
+    }
+
+    #[test]
+    fn an_overlong_serial_number_is_accepted_and_other_data_is_not() {
+        assert!(expiry(&certificate(|params| params.serial_number = Some(vec![1; 32].into()))).is_some());
+        assert_eq!(expiry(b"-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n"), None);
+        assert_eq!(expiry(b""), None);
+    }
+
+    #[test]
+    fn the_identifier_keeps_the_leading_zero_of_a_serial_number() {
+        let pem = certificate(|params| {
+            params.serial_number = Some(vec![0x87, 0x65, 0x43, 0x21].into());
+            params.key_identifier_method = KeyIdMethod::PreSpecified(vec![1, 2, 3]);
+            params.use_authority_key_identifier_extension = true;
+        });
+        let found = identifier(&pem).unwrap();
+        assert_eq!((&*found.authority_key_identifier, &*found.serial), ("AQID", "AIdlQyE"));
+        assert!(identifier(&certificate(|_| ())).is_none());
+    }
 }
