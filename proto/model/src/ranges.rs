@@ -2,18 +2,18 @@
 //!
 //! Never reads a host's routes: the agent and the server hand them in. Used at bootstrap, for node subnets and by DNS.
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
 /// An IPv4 network such as `10.210.0.0/16`, with all host bits zero. Serialized as text.
+///
+/// `Ipv4Net` does the arithmetic. Its parser is not used: it accepts host bits and does not say what is wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Cidr {
-    address: Ipv4Addr,
-    prefix: u8,
-}
+pub struct Cidr(Ipv4Net);
 
 /// Why a text or a pair of numbers is not a net.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -55,63 +55,56 @@ const LAST_OCTET_TRIED: u8 = 254;
 impl Cidr {
     /// The net of `prefix` bits that contains `address`.
     pub fn containing(address: Ipv4Addr, prefix: u8) -> Result<Cidr, CidrError> {
-        if prefix > 32 {
-            return Err(CidrError::Prefix { prefix });
-        }
-        Ok(Cidr { address: Ipv4Addr::from(u32::from(address) & mask(prefix)), prefix })
+        Ipv4Net::new(address, prefix).map(|net| Cidr(net.trunc())).map_err(|_| CidrError::Prefix { prefix })
     }
 
     /// The net of one address.
     pub fn host(address: Ipv4Addr) -> Cidr {
-        Cidr { address, prefix: 32 }
+        Cidr(address.into())
     }
 
     pub fn address(self) -> Ipv4Addr {
-        self.address
+        self.0.addr()
     }
 
     /// Its prefix length in bits, 0 to 32.
     pub fn prefix(self) -> u8 {
-        self.prefix
+        self.0.prefix_len()
     }
 
     /// Its netmask, such as 255.255.0.0.
     pub fn netmask(self) -> Ipv4Addr {
-        Ipv4Addr::from(mask(self.prefix))
+        self.0.netmask()
     }
 
     /// Its last address.
     pub fn last(self) -> Ipv4Addr {
-        Ipv4Addr::from(u32::from(self.address) | !mask(self.prefix))
+        self.0.broadcast()
     }
 
     pub fn contains(self, address: Ipv4Addr) -> bool {
-        u32::from(address) & mask(self.prefix) == u32::from(self.address)
+        self.0.contains(&address)
     }
 
     pub fn overlaps(self, other: Cidr) -> bool {
-        self.contains(other.address) || other.contains(self.address)
+        self.0.contains(&other.0) || other.0.contains(&self.0)
     }
 
     /// Its n-th subnet of `prefix` bits, counted from 0; `None` when there is none.
     pub fn subnet(self, prefix: u8, n: u32) -> Option<Cidr> {
-        let extra = prefix.checked_sub(self.prefix).filter(|_| prefix <= 32)?;
+        // `Ipv4Net::subnets` would walk through all that come before it.
+        let extra = prefix.checked_sub(self.prefix()).filter(|_| prefix <= 32)?;
         if u64::from(n) >= 1_u64 << extra {
             return None;
         }
-        let step = u64::from(n) << (32 - prefix);
-        let first = u32::try_from(u64::from(u32::from(self.address)) + step).ok()?;
-        Some(Cidr { address: Ipv4Addr::from(first), prefix })
+        let first = u64::from(self.address().to_bits()) + (u64::from(n) << (32 - prefix));
+        Cidr::containing(u32::try_from(first).ok()?.into(), prefix).ok()
     }
 
     /// Its n-th address, counted from 0 (the net's own); `None` when there is none.
     pub fn nth(self, n: u32) -> Option<Ipv4Addr> {
-        self.subnet(32, n).map(|net| net.address)
+        self.subnet(32, n).map(Cidr::address)
     }
-}
-
-fn mask(prefix: u8) -> u32 {
-    u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0)
 }
 
 pub fn only_v4(addresses: &[IpAddr]) -> impl Iterator<Item = Ipv4Addr> + Clone {
@@ -120,7 +113,7 @@ pub fn only_v4(addresses: &[IpAddr]) -> impl Iterator<Item = Ipv4Addr> + Clone {
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&format!("{}/{}", self.address, self.prefix))
+        f.pad(&self.0.to_string())
     }
 }
 
@@ -134,7 +127,7 @@ impl FromStr for Cidr {
         }
         let address: Ipv4Addr = address.parse().map_err(|_| malformed())?;
         let net = Cidr::containing(address, prefix.parse().map_err(|_| malformed())?)?;
-        if net.address != address {
+        if net.address() != address {
             return Err(CidrError::HostBits { text: text.to_owned(), meant: net });
         }
         Ok(net)
@@ -164,10 +157,10 @@ pub fn choose_range(used: &[Cidr], prefix: u8) -> Option<Ranges> {
     if !(16..=30).contains(&prefix) {
         return None;
     }
-    let free = |net: Cidr| !used.iter().any(|taken| taken.prefix != 0 && taken.overlaps(net));
+    let free = |net: Cidr| !used.iter().any(|taken| taken.prefix() != 0 && taken.overlaps(net));
     (FIRST_OCTET_TRIED..=LAST_OCTET_TRIED).step_by(2).find_map(|octet| {
-        let containers = Cidr { address: Ipv4Addr::new(10, octet, 0, 0), prefix };
-        let services = Cidr { address: Ipv4Addr::new(10, octet + 1, 0, 0), prefix };
+        let containers = Cidr::containing(Ipv4Addr::new(10, octet, 0, 0), prefix).ok()?;
+        let services = Cidr::containing(Ipv4Addr::new(10, octet + 1, 0, 0), prefix).ok()?;
         (free(containers) && free(services)).then_some(Ranges { containers, services })
     })
 }
@@ -197,6 +190,19 @@ mod tests {
         }
         let error = "10.210.3.1/16".parse::<Cidr>().expect_err("has host bits");
         assert_eq!(error.to_string(), "`10.210.3.1/16` has bits set behind its prefix: write `10.210.0.0/16`");
+    }
+
+    #[test]
+    fn nets_sort_by_address_and_then_by_prefix() {
+        assert!(["9.0.0.0/24", "10.0.0.0/8", "10.0.0.0/16", "10.1.0.0/16"].map(net).is_sorted());
+    }
+
+    #[test]
+    fn leading_zeros_are_accepted_only_in_the_prefix_and_errors_name_the_fault() {
+        let error = |text: &str| text.parse::<Cidr>().expect_err(text).to_string();
+        assert_eq!(net("10.0.0.0/008"), net("10.0.0.0/8"));
+        assert_eq!(error("010.0.0.0/8"), "`010.0.0.0/8` is not an IPv4 net: write it as `10.210.0.0/16`");
+        assert_eq!(error("10.0.0.0/33"), "prefix length 33 is not between 0 and 32");
     }
 
     #[test]
@@ -256,8 +262,7 @@ mod tests {
 
     #[test]
     fn the_last_pair_is_tried_and_nothing_after_it() {
-        let mut used: Vec<Cidr> =
-            (210..=253).map(|octet| Cidr { address: Ipv4Addr::new(10, octet, 0, 0), prefix: 16 }).collect();
+        let mut used: Vec<Cidr> = (210..=253).map(|octet| net(&format!("10.{octet}.0.0/16"))).collect();
         assert_eq!(choose_range(&used, 16).map(|r| r.containers), Some(net("10.254.0.0/16")));
         used.push(net("10.255.0.0/24"));
         assert_eq!(choose_range(&used, 16), None);
