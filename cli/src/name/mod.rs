@@ -142,30 +142,11 @@ pub fn suggest<'a>(failure: Failure, typed: &str, known: impl Iterator<Item = &'
     }
 }
 
-/// The closest known name within an edit distance of a third of its length.
+/// The closest known name within an edit distance of a third of its length. A swap of neighbours is one edit.
 pub fn nearest<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let judged = known.map(|name| (distance(typed, name), name));
+    let judged = known.map(|name| (strsim::osa_distance(typed, name), name));
     let limit = |name: &str| (name.chars().count().max(typed.chars().count()) / 3).max(1);
     judged.filter(|(d, name)| *d <= limit(name)).min().map(|(_, name)| name)
-}
-
-/// Edit distance: insertions, deletions, substitutions and adjacent swaps.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];
-    for i in 1..=a.len() {
-        let mut row = vec![i];
-        for j in 1..=b.len() {
-            let change = rows[i - 1][j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            let mut best = change.min(rows[i - 1][j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                best = best.min(rows[i - 2][j - 2] + 1);
-            }
-            row.push(best);
-        }
-        rows.push(row);
-    }
-    rows[a.len()][b.len()]
 }
 
 #[cfg(test)]
