@@ -34,7 +34,7 @@ impl NodeRules {
         self.elements.update(&plan, &self.zone, &tunnels);
         let rules = ruleset(&plan, &self.zone, &self.elements, ["wh0", "02:00:00:00:00:01"], &tunnels);
         let script = match &self.rules {
-            Some(old) => rules.iter().zip(old).map(|(new, old)| new.changes_since(old)).collect(),
+            Some(old) => nftables::update_script(&rules, old),
             None => rules.iter().map(Table::load).collect(),
         };
         self.rules = Some(rules);

@@ -215,7 +215,12 @@ pub fn update(new: &[Table], old: &[Table]) -> io::Result<bool> {
             _ => {}
         }
     }
-    run(&pairs().map(|(new, old)| new.changes_since(old)).collect::<String>()).map(|()| true)
+    run(&update_script(new, old)).map(|()| true)
+}
+
+/// The script from the `old` tables to the `new` ones.
+pub fn update_script(new: &[Table], old: &[Table]) -> String {
+    new.iter().zip(old).map(|(new, old)| new.changes_since(old)).collect()
 }
 
 /// Loads the tables that the kernel does not hold as they are. Returns whether there were any.
