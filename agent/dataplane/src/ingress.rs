@@ -60,20 +60,10 @@ impl Ingress {
             },
         };
         self.update(&gateway, plan, zone);
-        let mut problems = Vec::new();
         let gives_way = table.settings.labels == LabelRoutes::Auto && table.routes.iter().all(|r| r.route.from_labels);
-        for (entrypoint, number) in
-            Entrypoint::ALL.into_iter().zip([table.settings.http_port, table.settings.https_port])
-        {
-            // The other port must not be a way around the proxy for which the labels were written.
-            let is_left = gives_way && self.ports.iter().any(is_failed) && !is_failed(&self.ports[entrypoint as usize]);
-            let wanted = number.filter(|_| !table.is_empty() && !is_left);
-            problems.extend(self.keep_port(&gateway, entrypoint, wanted, gives_way));
-        }
-        if gives_way && self.ports.iter().any(is_failed) {
-            // The first may have been opened just now, before the second turned out to be in use.
-            self.ports.iter_mut().filter(|port| !is_failed(port)).for_each(|port| *port = None);
-        }
+        let numbers = [table.settings.http_port, table.settings.https_port].map(|n| n.filter(|_| !table.is_empty()));
+        self.keep_ports(&gateway, numbers, gives_way);
+        let mut problems = Vec::from_iter(self.ports.iter().filter_map(problem).map(str::to_owned));
         let missing = table.certificates.iter().find(|source| !plan.certificates.contains_key(&source.name));
         self.incomplete_since = missing.map(|_| self.incomplete_since.unwrap_or_else(Instant::now));
         let overdue = missing.filter(|_| self.incomplete_since.is_some_and(|since| since.elapsed() > FETCHED_WITHIN));
@@ -102,17 +92,33 @@ impl Ingress {
             .update(&self.config, |name| keys.get(name).and_then(|key| endpoints(plan, zone, key)).unwrap_or_default());
     }
 
+    /// With `gives_way`, a port is left alone while the other one cannot be had: it must not be a way around the proxy for
+    /// which the labels were written. Only binding tells whether a port can be had, so this repeats until that is known.
+    fn keep_ports(&mut self, gateway: &Gateway, numbers: [Option<u16>; 2], gives_way: bool) {
+        loop {
+            let failed_before = self.failed_ports();
+            for (entrypoint, number) in Entrypoint::ALL.into_iter().zip(numbers) {
+                let failed = self.failed_ports();
+                let is_left = gives_way && failed.contains(&true) && !failed[entrypoint as usize];
+                self.keep_port(gateway, entrypoint, number.filter(|_| !is_left), gives_way);
+            }
+            if self.failed_ports() == failed_before {
+                return;
+            }
+        }
+    }
+
+    /// By entrypoint.
+    fn failed_ports(&self) -> [bool; 2] {
+        self.ports.each_ref().map(|port| problem(port).is_some())
+    }
+
     /// With `gives_way`, a port that another program has kept is never taken, not even after a reboot: that may be the
     /// proxy for which the labels were written, with a login in its own configuration.
-    fn keep_port(
-        &mut self,
-        gateway: &Gateway,
-        entrypoint: Entrypoint,
-        wanted: Option<u16>,
-        gives_way: bool,
-    ) -> Option<String> {
+    fn keep_port(&mut self, gateway: &Gateway, entrypoint: Entrypoint, wanted: Option<u16>, gives_way: bool) {
         let current = self.ports[entrypoint as usize].take().filter(|(number, _)| Some(*number) == wanted);
-        let (number, now) = (wanted?, Instant::now());
+        let Some(number) = wanted else { return };
+        let now = Instant::now();
         let failed = |problem, was_free| Port::Failed { problem, look_at: now + LOOK_EVERY, was_free };
         let port = match current.map(|(_, port)| port) {
             Some(Port::Failed { problem, look_at, was_free: false }) if now >= look_at => {
@@ -133,10 +139,7 @@ impl Ingress {
                 .open(gateway, entrypoint, number)
                 .unwrap_or_else(|error| failed(port_problem(entrypoint, number, &error), false)),
         };
-        match self.ports[entrypoint as usize].insert((number, port)) {
-            (_, Port::Failed { problem, .. }) => Some(problem.clone()),
-            (_, Port::Open { .. }) => None,
-        }
+        self.ports[entrypoint as usize] = Some((number, port));
     }
 
     /// An empty file that says that another program was the last to use the port.
@@ -161,8 +164,8 @@ impl Ingress {
     }
 }
 
-fn is_failed(port: &Option<(u16, Port)>) -> bool {
-    matches!(port, Some((_, Port::Failed { .. })))
+fn problem(port: &Option<(u16, Port)>) -> Option<&str> {
+    if let Some((_, Port::Failed { problem, .. })) = port { Some(problem) } else { None }
 }
 
 fn route_config(ServiceRoute { service, route, auth_services }: &ServiceRoute) -> RouteConfig {
