@@ -212,8 +212,8 @@ mod tests {
 
     #[test]
     fn near_names_are_found_and_far_ones_are_not() {
-        assert_eq!(distance("web", "wbe"), 1);
-        assert_eq!(distance("kitten", "sitting"), 3);
+        assert_eq!(strsim::osa_distance("web", "wbe"), 1);
+        assert_eq!(strsim::osa_distance("kitten", "sitting"), 3);
         assert_eq!(nearest("frontned", ["frontend", "backend"].into_iter()), Some("frontend"));
         assert_eq!(nearest("web", ["database"].into_iter()), None);
     }
