@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use agent_dataplane::dns::zone::Zone;
-use agent_dataplane::network::nftables::Table;
+use agent_dataplane::network::nftables::{self, Table};
 use agent_dataplane::network::overlay::Tunnel;
 use agent_dataplane::network::plan::NetworkPlan;
 use agent_dataplane::network::ruleset::{Ruleset, ruleset};

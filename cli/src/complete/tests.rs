@@ -1,4 +1,4 @@
-//! What is offered for which words; scripts that are the shells' own are tried in `tests/completion.rs`.
+//! What is offered for which words; scripts that are the shells' own are tried in `tests/tests/cluster/completion.rs`.
 
 use std::ffi::OsString;
 

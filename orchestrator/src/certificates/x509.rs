@@ -5,14 +5,14 @@ use proto::revision::Wall;
 use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use rustls::server::ParsedCertificate;
-use x509_cert::certificate::{CertificateInner, Raw};
-use x509_cert::der::Decode;
-use x509_cert::ext::pkix::AuthorityKeyIdentifier;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::parse_x509_certificate;
 
 /// Of the first certificate in a chain.
 pub fn expiry(pem: &[u8]) -> Option<Wall> {
-    let end = first_certificate(pem)?.tbs_certificate().validity().not_after;
-    Some(Wall(end.to_unix_duration().as_secs() * 1_000))
+    let der = CertificateDer::from_pem_slice(pem).ok()?;
+    let (_, certificate) = parse_x509_certificate(&der).ok()?;
+    Some(wall(certificate.validity().not_after.to_datetime()))
 }
 
 /// The first of these hosts and wildcards for which clients would refuse the first certificate in a chain.
@@ -27,20 +27,17 @@ pub fn uncovered_name(pem: &[u8], names: Vec<String>) -> Option<String> {
 
 /// What its authority knows it by (RFC 9773, 4.1).
 pub(super) fn identifier(pem: &[u8]) -> Option<CertificateIdentifier<'static>> {
-    let certificate = first_certificate(pem)?;
-    let fields = certificate.tbs_certificate();
-    let (_, authority) = fields.get_extension::<AuthorityKeyIdentifier>().ok()??;
-    let (key, serial) = (authority.key_identifier?, fields.serial_number());
-    Some(CertificateIdentifier::new(key.as_bytes().into(), serial.as_bytes().into()))
+    let der = CertificateDer::from_pem_slice(pem).ok()?;
+    let (_, certificate) = parse_x509_certificate(&der).ok()?;
+    let key = certificate.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
+        _ => None,
+    })?;
+    Some(CertificateIdentifier::new(key.0.into(), certificate.raw_serial().into()))
 }
 
 pub(super) fn wall(at: time::OffsetDateTime) -> Wall {
     Wall(u64::try_from(at.unix_timestamp()).unwrap_or(0) * 1_000)
-}
-
-/// `Raw`, because private CAs issue longer serial numbers than RFC 5280 allows, and clients accept them.
-fn first_certificate(pem: &[u8]) -> Option<CertificateInner<Raw>> {
-    CertificateInner::from_der(&CertificateDer::from_pem_slice(pem).ok()?).ok()
 }
 
 #[cfg(test)]
@@ -71,6 +68,16 @@ mod tests {
         assert!(expiry(&certificate(|params| params.serial_number = Some(vec![1; 32].into()))).is_some());
         assert_eq!(expiry(b"-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n"), None);
         assert_eq!(expiry(b""), None);
+    }
+
+    #[test]
+    fn the_oddities_of_private_cas_do_not_hide_the_expiry() {
+        let end = date_time_ymd(2030, 1, 1);
+        let pem = certificate(|params| {
+            (params.not_before, params.not_after) = (date_time_ymd(1969, 12, 31), end);
+            params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[2, 25, u64::MAX], vec![5, 0]));
+        });
+        assert_eq!(expiry(&pem), Some(wall(end)));
     }
 
     #[test]

@@ -19,6 +19,9 @@ struct Module<'a> {
     file: &'a str,
     paths: Vec<Path>,
     defined: BTreeSet<String>,
+    /// `use A as B` gives B the original name A.
+    aliases: BTreeMap<String, String>,
+    words: BTreeSet<String>,
 }
 
 struct Crate<'a>(BTreeMap<ModulePath, Module<'a>>);
@@ -47,7 +50,10 @@ impl<'a> Crate<'a> {
             let tokens = without_tests(&tokens(&file.text));
             open.extend(named_after(&tokens, &["mod"]).map(|name| child(&path, &name)));
             let defined = named_after(&tokens, &["struct", "enum", "trait", "type", "fn", "const", "static"]).collect();
-            modules.insert(path, Module { file: &file.path, paths: paths_in(&tokens), defined });
+            let renamed = tokens.windows(3).filter(|words| words[1].text == "as");
+            let aliases = renamed.map(|words| (words[2].text.clone(), words[0].text.clone())).collect();
+            let words = tokens.iter().map(|token| token.text.clone()).collect();
+            modules.insert(path, Module { file: &file.path, paths: paths_in(&tokens), defined, aliases, words });
         }
         Crate(modules)
     }
@@ -74,18 +80,27 @@ impl<'a> Crate<'a> {
         if here.defined.contains(name) {
             return Some(module.to_vec());
         }
+        let original = here.aliases.get(name).map_or(name, String::as_str);
         here.paths.iter().find_map(|path| match path.segments.split_last()? {
-            (last, _) if last == name => self.resolve(module, &path.segments, depth + 1),
+            (last, _) if last == original => self.resolve(module, &path.segments, depth + 1),
             (last, glob) if last == "*" => self.origin(&self.resolve(module, glob, depth + 1)?, name, depth + 1),
             _ => None,
         })
     }
 
+    /// The modules that one path imports. A glob imports those of all names that the file takes from it.
+    fn targets(&self, from: &[String], path: &Path) -> impl Iterator<Item = ModulePath> {
+        let target = self.resolve(from, &path.segments, 0);
+        let glob = target.clone().filter(|_| path.segments.last().is_some_and(|last| last == "*"));
+        let here = &self.0[from];
+        let taken = here.words.difference(&here.defined).filter_map(move |word| self.origin(glob.as_ref()?, word, 0));
+        target.into_iter().chain(taken)
+    }
+
     fn imports(&self) -> Imports {
         let mut imports = Imports::new();
         for (from, module) in &self.0 {
-            for path in &module.paths {
-                let Some(to) = self.resolve(from, &path.segments, 0) else { continue };
+            for (path, to) in module.paths.iter().flat_map(|path| self.targets(from, path).map(move |to| (path, to))) {
                 let Some(fork) = from.iter().zip(&to).position(|(a, b)| a != b) else { continue };
                 let place = format!("{}:{} uses `{}`", module.file, path.line, path.segments.join("::"));
                 imports.entry(from[..=fork].to_vec()).or_default().entry(to[..=fork].to_vec()).or_insert(place);
@@ -145,6 +160,9 @@ fn an_import_cycle_is_noticed() {
     assert_eq!(count("", down, "fn f() { super::a::Upper::new() }"), 1);
     assert_eq!(count("", "use super::super::{Shared, b};", "use crate::a::*;"), 1);
     assert_eq!(count("pub use a::Upper;", down, "use crate::Upper;"), 1, "through two re-exports");
+    assert_eq!(count("pub use a::Upper as Other;", down, "use crate::Other;"), 1);
+    assert_eq!(count("pub use a::Upper;", down, "use super::*; fn f(upper: Upper) {}"), 1);
+    assert_eq!(count("", down, "#[cfg(not(test))]\nuse crate::a::Upper;"), 1);
     assert_eq!(count("", down, ""), 0);
     assert_eq!(count("pub use a::Upper;", down, "use crate::Shared;"), 0);
     assert_eq!(count("", down, "#[cfg(test)]\nmod tests { use crate::a::Upper; }"), 0);

@@ -44,7 +44,7 @@ fn is_allowed(licence: &str) -> bool {
 
 #[test]
 fn every_licence_allows_shipping() {
-    let packages = tree("--workspace --exclude=tests --format={p}|{l}");
+    let packages = tree("--workspace --exclude=tests* --format={p}|{l}");
     assert!(packages.len() > 100, "cargo tree showed only {} packages", packages.len());
     let refused = packages.iter().filter(|line| !line.split_once('|').is_some_and(|(_, licence)| is_allowed(licence)));
     let remedy = "choose another crate, or read the licence and add it to LICENCES";

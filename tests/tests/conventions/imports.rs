@@ -197,18 +197,35 @@ fn engines_take_nothing_that_acts() {
     assert_none(&broken);
 }
 
+/// Whether the text takes `&mut State`, or adds methods to State.
+fn may_write_state(text: &str) -> bool {
+    let tokens = without_tests(&tokens(text));
+    let words = Vec::from_iter(
+        tokens.iter().map(|t| t.text.as_str()).filter(|w| !["crate", "super", "state", "::"].contains(w)),
+    );
+    words.windows(2).any(|pair| ["mut", "impl"].contains(&pair[0]) && pair[1] == "State")
+}
+
+#[test]
+fn a_second_writer_of_state_is_noticed() {
+    for text in ["fn f(s: &mut State) {}", "fn f(s: &mut crate::state::State) {}", "impl State { fn f(&mut self) {} }"]
+    {
+        assert!(may_write_state(text), "{text}");
+    }
+    assert!(!may_write_state("fn f(s: &State, d: &mut Draft) {}\n#[cfg(test)]\nfn g(s: &mut State) {}"));
+}
+
 /// State's tables are visible in the whole engine, so the compiler alone would let any module write them.
 #[test]
 fn only_apply_writes_state() {
     let engine = "orchestrator/engine/src/";
-    let writes = |file: &File| {
-        without_tests(&tokens(&file.text)).windows(2).any(|pair| pair[0].text == "mut" && pair[1].text == "State")
-    };
-    let writers = files(".rs").into_iter().filter(|f| f.path.starts_with(engine) && !is_test(&f.path) && writes(f));
+    let writers = files(".rs")
+        .into_iter()
+        .filter(|f| f.path.starts_with(engine) && !is_test(&f.path) && may_write_state(&f.text));
     let (inside, outside): (Vec<File>, Vec<File>) =
         writers.partition(|f| ["apply/", "state/"].iter().any(|module| f.path[engine.len()..].starts_with(module)));
     assert!(inside.len() > 10, "only {} writers were found", inside.len());
-    assert_none(&Vec::from_iter(outside.iter().map(|f| format!("{}: takes `&mut State`: propose a command", f.path))));
+    assert_none(&Vec::from_iter(outside.iter().map(|f| format!("{}: can write State: propose a command", f.path))));
 }
 
 #[test]

@@ -114,7 +114,8 @@ pub fn without_tests(tokens: &[Token]) -> Vec<Token> {
     while at < tokens.len() {
         let rest = &tokens[at..];
         let is_condition = [text_at(rest, 0), text_at(rest, 1), text_at(rest, 2)] == ["#", "[", "cfg"];
-        if is_condition && rest.iter().take_while(|t| t.text != "]").any(|t| t.text == "test") {
+        let names = |word: &str| rest.iter().take_while(|t| t.text != "]").any(|t| t.text == word);
+        if is_condition && names("test") && !names("not") {
             at += item_length(rest);
         } else {
             kept.push(tokens[at].clone());

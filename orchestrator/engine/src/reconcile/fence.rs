@@ -5,7 +5,7 @@
 //!    which sets `Node::leases_renewed`. The answer has a lease only for the oldest task of each slot that is neither
 //!    complete nor fenced off (`failover::leases`).
 //! 2. The node starts a fenced container only while it has a lease, and kills it when the lease expires
-//!    (`agent/src/fence.rs`).
+//!    (`agent/dataplane/src/fence.rs`).
 //! 3. Once the lease and a safety margin have passed (`failover::lease_end`), this pass plans `Change::FenceTask`.
 //! 4. `apply` checks the lease again, because a renewal may have entered the log ahead of the plan. It then marks the
 //!    task as `fenced_off`, and the task never gets a lease again.
