@@ -15,12 +15,13 @@ use proto::v1;
 use proto::v1::control_client::ControlClient;
 use tonic::transport::Channel;
 
+use crate::scratch::Scratch;
 use crate::site::{LONG, until};
 
 #[derive(Debug)]
 pub struct Council {
     /// The directories of all.
-    pub dir: tempfile::TempDir,
+    pub dir: Scratch,
     servers: Vec<Option<RunningServer>>,
     ports: Vec<[u16; 2]>,
 }
@@ -30,7 +31,7 @@ pub struct Council {
 impl Council {
     /// So many servers, all of them taken up.
     pub async fn of(count: usize) -> Council {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = Scratch::new();
         let mut council = Council { dir, servers: Vec::new(), ports: Vec::new() };
         for _ in 0..count {
             council.add().await;

@@ -15,6 +15,7 @@ use tonic::transport::Channel;
 
 use crate::disk::{Disk, Survivors};
 use crate::docker::dev::{self, Said};
+use crate::scratch::Scratch;
 use crate::site::{PATIENCE, snapshot, until};
 
 static LABS: AtomicU32 = AtomicU32::new(0);
@@ -24,7 +25,7 @@ static LABS: AtomicU32 = AtomicU32::new(0);
 pub struct Lab {
     /// Where the servers keep their data, if not on this host's disk. Taken away before the directory that it is in.
     disks: Vec<Disk>,
-    dir: tempfile::TempDir,
+    dir: Scratch,
     name: String,
     servers: Vec<Option<Child>>,
     programs: Vec<PathBuf>,
@@ -73,7 +74,7 @@ impl Lab {
     }
 
     async fn new(below: &Path, program: PathBuf, count: usize, has_disks: bool) -> Lab {
-        let dir = tempfile::tempdir_in(below).expect("a temporary directory");
+        let dir = Scratch::below(below);
         let name = format!("wl{}x{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed));
         let programs = vec![program; count];
         let mut lab = Lab {

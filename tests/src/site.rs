@@ -2,7 +2,6 @@
 //!
 //! Never fakes a certificate: whoever joins does it as a host would, by a token and over TLS.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,15 +14,17 @@ use agent::link::{Link, ServerAddress};
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
 use orchestrator::server::{RunningServer, ServerConfig, Tcp, start};
-use proto::id::{NodeId, RequestId};
+use proto::id::RequestId;
 use proto::join_token::{JoinToken, TokenKind};
-use proto::node::NodeInfo;
 use proto::peer::{EnrolError, PrivateKey, StoredIdentity, enrol};
 use proto::revision::Epoch;
 use proto::v1;
 use proto::v1::control_client::ControlClient;
+pub use tests_simulator::node_info::node_info;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
+
+use crate::scratch::Scratch;
 
 /// Longest wait for what must happen, on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(45);
@@ -33,7 +34,7 @@ pub const LONG: Duration = Duration::from_secs(3_600);
 #[derive(Debug)]
 pub struct Site {
     /// Its data, and that of its guests.
-    pub dir: tempfile::TempDir,
+    pub dir: Scratch,
     /// Where operators and agents reach it.
     pub ports: [SocketAddr; 2],
     running: RunningServer,
@@ -93,11 +94,11 @@ pub async fn snapshot(
 impl Site {
     /// A new cluster whose certificates live so long.
     pub async fn new(life: Duration) -> Site {
-        Site::open(tempfile::tempdir().expect("a temporary directory"), life, true).await
+        Site::open(Scratch::new(), life, true).await
     }
 
     /// A server on the data in `dir`.
-    pub async fn open(dir: tempfile::TempDir, life: Duration, bootstrap: bool) -> Site {
+    pub async fn open(dir: Scratch, life: Duration, bootstrap: bool) -> Site {
         let local = "127.0.0.1".parse().expect("an address");
         let tcp = Tcp {
             listen: local,
@@ -271,24 +272,6 @@ pub fn hello(node: v1::NodeInfo) -> v1::AgentMessage {
     let hello = proto::hello::hello(None, Epoch(0));
     let hello = v1::AgentHello { hello: Some(hello), node: Some(node), ..Default::default() };
     v1::AgentMessage { message: Some(v1::agent_message::Message::Hello(hello)) }
-}
-
-/// What a node says of itself with one processor and 8 GiB, and nothing else; what is otherwise is written over it.
-pub fn node_info(id: NodeId, hostname: impl Into<String>) -> NodeInfo {
-    NodeInfo {
-        id,
-        hostname: hostname.into(),
-        agent_version: "0".to_owned(),
-        engine_version: "0".to_owned(),
-        os: "linux".to_owned(),
-        arch: "x86_64".to_owned(),
-        cpu_millis: 1_000,
-        memory_bytes: 8 << 30,
-        addresses: Vec::new(),
-        labels: BTreeMap::new(),
-        features: BTreeSet::new(),
-        wireguard: None,
-    }
 }
 
 /// A project `shop` with one service `web` of one container that mounts these files.

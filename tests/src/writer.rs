@@ -102,12 +102,13 @@ pub fn lost(acknowledged: &[Acknowledged], found: u64) -> Vec<u64> {
 
 /// Text that is not to be compressed.
 fn ballast(seed: u64, bytes: usize) -> String {
-    let mut state = seed;
-    let next = || {
+    let (mut state, mut text) = (seed, String::with_capacity(bytes + 16));
+    while text.len() < bytes {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        char::from(b'a' + u8::try_from(state >> 33 & 15).unwrap_or_default())
-    };
-    std::iter::repeat_with(next).take(bytes).collect()
+        text += &format!("{:016x}", state ^ state >> 32);
+    }
+    text.truncate(bytes);
+    text
 }
 
 async fn write_on(

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use tests::docker::cluster::Cluster;
+use tests::docker::engine_kind::Engines;
 use tests::docker::wire::get_within;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -49,7 +50,7 @@ async fn main() -> Result<ExitCode> {
         });
     }
     print("==> starting three hosts, each a network namespace with its own Docker Engine");
-    let demo = Demo { cluster: Cluster::of(HOSTS), requests: Mutex::default() };
+    let demo = Demo { cluster: Cluster::of(HOSTS, Engines::ClassicStore), requests: Mutex::default() };
     let outcome = demo.run().inspect_err(|error| print(&format!("{error}")));
     print("==> removing the hosts");
     Ok(if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

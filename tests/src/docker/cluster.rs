@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use super::engine_kind::{EngineKind, Engines};
 use super::host::Host;
 use super::netns::Netns;
 use super::until_true;
@@ -18,13 +19,18 @@ pub struct Cluster {
 
 impl Cluster {
     /// Hosts on which nothing of Wherry runs yet.
-    pub fn wired(count: usize) -> Cluster {
+    pub fn wired(count: usize, engines: Engines) -> Cluster {
+        Cluster::wired_with(&Vec::from_iter((0..count).map(|at| engines.kind(at))))
+    }
+
+    /// The same with one host of each of these kinds.
+    pub fn wired_with(kinds: &[EngineKind]) -> Cluster {
         let switch = Netns::empty();
         switch.sh(&format!(
             "ip link add switch up address 02:00:00:00:00:fe type bridge; ip addr add {SWITCH}/24 dev switch"
         ));
         let hosts: Vec<Host> = std::thread::scope(|scope| {
-            let starting: Vec<_> = (0..count).map(|_| scope.spawn(Host::bare)).collect();
+            let starting: Vec<_> = kinds.iter().map(|kind| scope.spawn(|| Host::bare(*kind))).collect();
             starting.into_iter().map(|host| host.join().expect("its engine starts")).collect()
         });
         // Else each `apply` waits for a registry's name to time out.
@@ -46,8 +52,8 @@ impl Cluster {
     }
 
     /// All ask for the name `pi`, and so are `pi`, `pi-2`, `pi-3`. Returns when each has its tunnels.
-    pub fn of(count: usize) -> Cluster {
-        let cluster = Cluster::wired(count);
+    pub fn of(count: usize, engines: Engines) -> Cluster {
+        let cluster = Cluster::wired(count, engines);
         for at in 0..count {
             cluster.start(at);
             until_true("the node is ready", || {

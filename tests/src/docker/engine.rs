@@ -3,8 +3,10 @@
 //! Fails a test at once when the engine does not answer. Called by the tests and by `dev`.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -49,12 +51,34 @@ pub fn attempt(arguments: &[&str]) -> Result<String, String> {
 /// # Panics
 /// When one is absent: the tests are never skipped.
 pub fn require() {
-    if let Err(why) = attempt(&["version", "--format", "{{.Server.Version}}"]) {
-        panic!("no Docker Engine answers, and these tests need one: {why}; start it, or run packaging/test");
+    let socket = PathBuf::from(socket());
+    assert!(answers_at(&socket), "no Docker Engine answers, and these tests need one: start it, or run packaging/test");
+    let image = try_request(&socket, "GET", &format!("/images/{IMAGE}/json"), "");
+    assert!(image.is_ok(), "there is no image {IMAGE}: run examples/build-images");
+}
+
+/// Whether an engine answers at that socket.
+pub fn answers_at(socket: &Path) -> bool {
+    try_request(socket, "GET", "/version", "").is_ok()
+}
+
+/// An image of the machine's engine as `docker save` writes it. It is saved once, for all engines of all tests.
+///
+/// # Panics
+/// When there is no such image.
+pub fn archive(image: &str) -> PathBuf {
+    let id = get_at(socket().as_ref(), &format!("/images/{image}/json"))["Id"].to_string();
+    let dir = super::cache().join("wherry-images").join(image.replace(['/', ':'], "-"));
+    std::fs::create_dir_all(&dir).expect("a writable cache");
+    let lock = File::open(&dir).expect("a directory");
+    lock.lock().expect("a directory can be locked");
+    let (archive, saved_id) = (dir.join("image.tar"), dir.join("id"));
+    if std::fs::read_to_string(&saved_id).ok().as_ref() != Some(&id) {
+        // The client writes another file and renames it.
+        docker(&["save", "--output", &archive.display().to_string(), image]);
+        std::fs::write(saved_id, id).expect("a writable cache");
     }
-    if attempt(&["image", "inspect", "--format", "{{.Id}}", IMAGE]).is_err() {
-        panic!("there is no image {IMAGE}: run examples/build-images");
-    }
+    archive
 }
 
 /// A container at one moment.
@@ -76,27 +100,21 @@ pub fn containers(cluster: &str, project: &str) -> BTreeMap<String, Container> {
 /// The same of another engine than the machine's.
 #[track_caller]
 pub fn containers_at(host: Option<&str>, cluster: &str, project: &str) -> BTreeMap<String, Container> {
-    let at: Vec<&str> = host.map_or(Vec::new(), |host| vec!["-H", host]);
-    let mut filters = vec!["--filter".to_owned(), format!("label=wherry.cluster={cluster}")];
-    if !project.is_empty() {
-        filters.extend(["--filter".to_owned(), format!("label=wherry.project={project}")]);
-    }
-    let mut arguments = [at.as_slice(), &["ps", "--all", "--quiet", "--no-trunc"]].concat();
-    arguments.extend(filters.iter().map(String::as_str));
-    let listed = docker(&arguments);
+    let socket = host.map_or_else(socket, |host| host.trim_start_matches("unix://").to_owned());
+    let mut labels = vec![format!("wherry.cluster={cluster}")];
+    labels.extend((!project.is_empty()).then(|| format!("wherry.project={project}")));
+    let filters: String = json!({"label": labels}).to_string().bytes().map(|byte| format!("%{byte:02X}")).collect();
+    let listed = get_at(socket.as_ref(), &format!("/containers/json?all=1&filters={filters}"));
     // One that goes between the list and the look is not there.
-    let looks = listed.lines().filter_map(|id| look(&at, id));
-    looks.collect()
+    listed.as_array().into_iter().flatten().filter_map(|one| look(socket.as_ref(), one["Id"].as_str()?)).collect()
 }
 
-fn look(at: &[&str], id: &str) -> Option<(String, Container)> {
-    let said =
-        attempt(&[at, &["inspect", "--format", "{{.Name}} {{.State.StartedAt}} {{.RestartCount}}", id]].concat())
-            .ok()?;
-    let [name, started_at, restarts] = said.split(' ').collect::<Vec<_>>().try_into().ok()?;
-    let (started_at, restarts) = (started_at.to_owned(), restarts.to_owned());
-    let container = Container { id: id.to_owned(), started_at, restarts };
-    Some((name.trim_start_matches('/').to_owned(), container))
+fn look(socket: &Path, id: &str) -> Option<(String, Container)> {
+    let said = try_request(socket, "GET", &format!("/containers/{id}/json"), "").ok()?;
+    let said: Value = serde_json::from_str(&said).expect("the engine answers in JSON");
+    let started_at = said["State"]["StartedAt"].as_str().expect("a time").to_owned();
+    let container = Container { id: id.to_owned(), started_at, restarts: said["RestartCount"].to_string() };
+    Some((said["Name"].as_str().expect("a name").trim_start_matches('/').to_owned(), container))
 }
 
 /// `docker inspect` of one container.
@@ -253,23 +271,29 @@ pub fn post(path: &str, body: &str) -> String {
 }
 
 /// The same of another engine than the machine's.
-pub fn post_at(socket: &std::path::Path, path: &str, body: &str) -> String {
+pub fn post_at(socket: &Path, path: &str, body: &str) -> String {
     request(socket, "POST", path, body)
 }
 
 /// Cheap enough to poll with, unlike the `docker` program.
-pub fn get_at(socket: &std::path::Path, path: &str) -> Value {
+pub fn get_at(socket: &Path, path: &str) -> Value {
     serde_json::from_str(&request(socket, "GET", path, "")).expect("JSON")
 }
 
-fn request(socket: &std::path::Path, method: &str, path: &str, body: &str) -> String {
-    let mut stream = UnixStream::connect(socket).expect("the engine listens");
+fn request(socket: &Path, method: &str, path: &str, body: &str) -> String {
+    try_request(socket, method, path, body).unwrap_or_else(|why| panic!("{method} {path}: {why}"))
+}
+
+fn try_request(socket: &Path, method: &str, path: &str, body: &str) -> std::io::Result<String> {
+    let mut stream = UnixStream::connect(socket)?;
     let head =
         format!("{method} {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n", body.len());
-    stream.write_all(format!("{head}{body}").as_bytes()).expect("the engine reads");
+    stream.write_all(format!("{head}{body}").as_bytes())?;
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the engine answers");
+    stream.read_to_string(&mut answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer.as_str(), ""));
-    assert!(head.split(' ').nth(1).is_some_and(|code| code.starts_with('2')), "{method} {path}: {answer}");
-    body.to_owned()
+    match head.split(' ').nth(1).is_some_and(|code| code.starts_with('2')) {
+        true => Ok(body.to_owned()),
+        false => Err(std::io::Error::other(answer)),
+    }
 }

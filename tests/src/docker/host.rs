@@ -10,8 +10,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::dev::{Said, gone, program, run};
+use super::engine_kind::EngineKind;
 use super::netns::Netns;
-use super::private_engine::{Options, PrivateEngine};
+use super::private_engine::PrivateEngine;
 use super::{until, until_true};
 
 #[derive(Debug)]
@@ -32,15 +33,15 @@ pub struct RunningTask {
 
 impl Host {
     /// A host on which nothing of Wherry runs yet.
-    pub fn bare() -> Host {
-        let engine = PrivateEngine::start(Options::default());
+    pub fn bare(kind: EngineKind) -> Host {
+        let engine = PrivateEngine::start(kind);
         let program = program().with_file_name("wherry");
         Host { net: Netns::named(engine.namespace()), engine, program }
     }
 
     /// A cluster of one host.
-    pub fn alone() -> Host {
-        let host = Host::bare();
+    pub fn alone(kind: EngineKind) -> Host {
+        let host = Host::bare(kind);
         host.init();
         host
     }

@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use super::cluster::Cluster;
 use super::dev::{Said, project, service};
+use super::engine_kind::Engines;
 use super::until;
 use rustix::process::{Pid, Signal, kill_process_group};
 
@@ -27,8 +28,9 @@ pub fn far(name: &str, script: &str, keys: &str) -> String {
 }
 
 impl Laptop {
-    pub fn beside_two_hosts() -> Laptop {
-        let laptop = Laptop { cluster: Cluster::of(2), home: tempfile::tempdir().expect("a temporary directory") };
+    pub fn beside_two_hosts(engines: Engines) -> Laptop {
+        let laptop =
+            Laptop { cluster: Cluster::of(2, engines), home: tempfile::tempdir().expect("a temporary directory") };
         laptop.enrol("ada", &["--role", "admin"]);
         laptop
     }

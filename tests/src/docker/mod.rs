@@ -4,12 +4,14 @@
 //! this machine, `wire` asks published ports and the resolver, `load` does so all the time, `private_engine` and `proxy` are an
 //! engine to break and what stands before it, `node` a host of several servers' cluster, `servers` lends PostgreSQL and others the
 //! names that people write, `figures` keeps what was measured.
+//! `engine_kind` says which Docker a private engine is.
 //! `host` is a whole host as `cluster init` makes it, `cluster` several of them, `netns` runs clients and servers in any network namespace.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
 pub mod cluster;
 pub mod dev;
 pub mod engine;
+pub mod engine_kind;
 pub mod figures;
 pub mod host;
 pub mod laptop;
@@ -23,6 +25,7 @@ pub mod traces;
 pub mod wire;
 pub mod wireguard_go;
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// The image all tests run: examples/build-images makes it; it holds the shop and busybox.
@@ -54,6 +57,12 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
 #[track_caller]
 pub fn until_true(what: &str, mut holds: impl FnMut() -> bool) {
     until(what, || holds().then_some(()));
+}
+
+/// Where the scripts of the tests keep what is slow to make.
+fn cache() -> PathBuf {
+    let home = || PathBuf::from(std::env::var_os("HOME").expect("HOME is set")).join(".cache");
+    std::env::var_os("XDG_CACHE_HOME").filter(|dir| !dir.is_empty()).map_or_else(home, PathBuf::from)
 }
 
 /// A number from the environment for the long form of a test, or else the short form's.

@@ -5,28 +5,37 @@
 //! test failed: containers, the engine's processes, mounts, the namespace. Called by the torture tests.
 
 use std::fs::File;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
 
+use super::engine_kind::EngineKind;
 use super::netns::Netns;
 use super::{IMAGE, engine, until_true};
+use crate::scratch::unmount_below;
+
+const CONTAINERD_SOCKET: &str = "cd.sock";
+/// Longest time that a daemon may take to start.
+const START_MAX: Duration = Duration::from_secs(40);
 
 /// How it differs from the usual.
 #[derive(Debug, Clone)]
 pub struct Options {
+    pub kind: EngineKind,
     /// Containers outlive the engine's process.
     pub live_restore: bool,
     /// Megabytes of its data.
     pub data_mb: u32,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options { live_restore: false, data_mb: 512 }
+impl From<EngineKind> for Options {
+    fn from(kind: EngineKind) -> Options {
+        Options { kind, live_restore: false, data_mb: 512 }
     }
 }
 
@@ -48,9 +57,11 @@ impl PrivateEngine {
     /// # Panics
     /// When the machine does not give what it needs: root, dockerd, namespaces. Nothing is skipped.
     #[track_caller]
-    pub fn start(options: Options) -> PrivateEngine {
+    pub fn start(options: impl Into<Options>) -> PrivateEngine {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         engine::require();
+        let mut options = options.into();
+        options.kind = options.kind.or_forced();
         let name = format!("wt{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let dir = tempfile::Builder::new().prefix("wherry-engine-").tempdir().expect("a temporary directory");
         let mut private = PrivateEngine { options, name, dir, child: None, companions: Vec::new() };
@@ -60,6 +71,7 @@ impl PrivateEngine {
         sh(&["mount", "-t", "tmpfs", "-o", &size, "wherry-test", &data]);
         sh(&["ip", "netns", "add", &private.name]);
         sh(&["ip", "-n", &private.name, "link", "set", "lo", "up"]);
+        private.start_containerd();
         private.begin();
         private.load_image(IMAGE);
         private
@@ -68,43 +80,77 @@ impl PrivateEngine {
     /// Starts its process, again, and waits until it answers.
     #[track_caller]
     pub fn begin(&mut self) {
-        let dir = self.dir.path().to_owned();
-        let at = |part: &str| dir.join(part).display().to_string();
-        let log = File::options().create(true).append(true).open(at("log")).expect("a writable directory");
-        let mut command = Command::new("nsenter");
-        command.arg(self.nsenter()).arg("dockerd");
-        command.args(["--data-root", &at("data"), "--exec-root", &at("exec"), "--pidfile", &at("pid")]);
+        let mut command = self.daemon("dockerd");
+        command.args(["--data-root", &self.at("data"), "--exec-root", &self.at("exec"), "--pidfile", &self.at("pid")]);
         command.args(["--host", &self.host(), "--bridge", "none"]);
         command.arg(format!("--live-restore={}", self.options.live_restore));
-        // The machine's own settings are not for it, but that which its file systems are made for.
-        std::fs::write(at("daemon.json"), "{}").expect("a writable directory");
-        let driver = engine::docker(&["info", "--format", "{{.Driver}}"]);
-        command.args(["--config-file", &at("daemon.json"), "--storage-driver", &driver]);
-        // On machines whose containerd is a service, it is shared, but nothing in it is.
+        // The machine's own settings are not for it.
+        let settings = json!({"features": {"containerd-snapshotter": self.options.kind == EngineKind::Containerd}});
+        std::fs::write(self.at("daemon.json"), settings.to_string()).expect("a writable directory");
+        command.args(["--config-file", &self.at("daemon.json"), "--containerd", &self.at(CONTAINERD_SOCKET)]);
+        // runc keeps the state of all containers of the machine by this name.
         command.args(["--containerd-namespace", &self.name]);
         command.args(["--containerd-plugins-namespace", &format!("{}-plugins", self.name)]);
+        let mut child = command.spawn().expect("nsenter and dockerd are needed: packaging/test installs them");
+        let answers = self.until_started(&mut child, || engine::answers_at(&self.socket()));
+        self.child = Some(child);
+        assert!(answers, "the private engine does not answer");
+        self.options.kind.assert_is(&engine::get_at(&self.socket(), "/info"));
+    }
+
+    /// Starts a containerd beside the engine, as a service manager would. Left to itself, dockerd takes the machine's if
+    /// there is one, which may be of another version and would keep our images.
+    #[track_caller]
+    fn start_containerd(&mut self) {
+        // These would share files with the machine's containerd, and Docker uses none of them.
+        let unused = ["grpc.v1.cri", "cri.v1.images", "cri.v1.runtime", "internal.v1.opt", "nri.v1.nri"];
+        let settings =
+            format!("version = 2\ndisabled_plugins = {:?}\n", unused.map(|id| format!("io.containerd.{id}")));
+        std::fs::write(self.at("containerd.toml"), settings).expect("a writable directory");
+        let (mut command, socket) = (self.daemon("containerd"), self.at(CONTAINERD_SOCKET));
+        command.args(["--config", &self.at("containerd.toml"), "--address", &socket]);
+        command.args(["--root", &self.at("data/containerd-root"), "--state", &self.at("containerd")]);
+        let mut child = command.spawn().expect("nsenter is needed: packaging/test installs it");
+        let listens = self.until_started(&mut child, || UnixStream::connect(&socket).is_ok());
+        self.companions.push(child);
+        assert!(listens, "the private engine's containerd does not listen");
+    }
+
+    /// A command that runs one of its daemons in its network namespace.
+    fn daemon(&self, program: &str) -> Command {
+        let log = File::options().create(true).append(true).open(self.at("log")).expect("a writable directory");
+        let mut command = Command::new("nsenter");
+        command.arg(self.nsenter()).arg(program);
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a file")).stderr(log);
+        if let Some(programs) = self.options.kind.programs() {
+            command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default()));
+        }
         // A DOCKER_HOST of whoever runs the tests is not ours.
         command.env_remove("DOCKER_HOST");
         // Each exec has a temporary file, which stays behind if its shim ends at that moment.
-        command.env("TMPDIR", &dir).env_remove("XDG_RUNTIME_DIR");
-        self.child = Some(command.spawn().expect("nsenter and dockerd are needed: packaging/test installs them"));
+        command.env("TMPDIR", self.dir.path()).env_remove("XDG_RUNTIME_DIR");
+        command
+    }
+
+    /// Whether a daemon gets ready before it exits or the time is up.
+    fn until_started(&self, daemon: &mut Child, is_ready: impl Fn() -> bool) -> bool {
         let begun = Instant::now();
-        while self.attempt(&["version"]).is_err() {
-            let log = || std::fs::read_to_string(at("log")).unwrap_or_default();
-            let ended = self.child.as_mut().is_some_and(|child| !matches!(child.try_wait(), Ok(None)));
-            assert!(!ended && begun.elapsed().as_secs() < 40, "the private engine does not answer:\n{}", log());
-            std::thread::sleep(Duration::from_millis(50));
+        while !is_ready() {
+            if !matches!(daemon.try_wait(), Ok(None)) || begun.elapsed() > START_MAX {
+                return false;
+            }
+            std::thread::sleep(Duration::from_millis(20));
         }
+        true
+    }
+
+    fn at(&self, name: &str) -> String {
+        self.dir.path().join(name).display().to_string()
     }
 
     /// Copies an image from the machine's engine.
     pub fn load_image(&self, name: &str) {
-        let mut save = Command::new("docker").args(["save", name]).stdout(Stdio::piped()).spawn().expect("docker");
-        let image = save.stdout.take().expect("it is piped");
-        let loaded = Command::new("docker").args(["-H", &self.host(), "load", "-q"]).stdin(image).output();
-        assert!(loaded.is_ok_and(|l| l.status.success()), "the private engine takes the image");
-        assert!(save.wait().is_ok_and(|s| s.success()), "the machine's engine gives the image");
+        self.docker(&["load", "--quiet", "--input", &engine::archive(name).display().to_string()]);
     }
 
     /// Makes room for larger images.
@@ -221,13 +267,6 @@ impl PrivateEngine {
     pub fn kill(&mut self) {
         kill_process(self.process(), Signal::KILL).expect("it runs until it is killed");
         self.wait();
-        // Its containerd dies with it. Where nobody collects the dead, the next engine would take that for one that lives.
-        let left = self.dir.path().join("exec/containerd/containerd.pid");
-        let of = |text: String| text.trim().parse().ok().and_then(Pid::from_raw);
-        if let Some(pid) = std::fs::read_to_string(&left).ok().and_then(of) {
-            until_true("its containerd is gone", || matches!(process_state(pid), None | Some('Z')));
-            let _ = std::fs::remove_file(left);
-        }
         assert!(self.attempt(&["version"]).is_err(), "a kill counts only if it happened");
     }
 
@@ -269,9 +308,7 @@ impl PrivateEngine {
         {
             let _ = kill_process(pid, Signal::CONT);
             let ids = self.attempt(&["ps", "-aq"]).unwrap_or_default();
-            for id in ids.lines() {
-                let _ = self.attempt(&["rm", "--force", "--volumes", id]);
-            }
+            let _ = self.attempt(&["rm", "--force", "--volumes"].into_iter().chain(ids.lines()).collect::<Vec<_>>());
             let _ = kill_process(pid, Signal::TERM);
         }
         if let Some(child) = self.child.as_mut() {
@@ -280,11 +317,11 @@ impl PrivateEngine {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
+        self.kill_processes();
         for companion in &mut self.companions {
             let _ = companion.kill();
             let _ = companion.wait();
         }
-        self.kill_processes();
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
             let _ = child.wait();
@@ -313,9 +350,7 @@ impl PrivateEngine {
     }
 
     fn remove_directory(&self) -> std::io::Result<()> {
-        for mount in self.mounts().iter().rev() {
-            let _ = Command::new("umount").args(["--lazy", mount]).status();
-        }
+        unmount_below(self.dir.path());
         std::fs::remove_dir_all(self.dir.path())
     }
 
@@ -330,13 +365,6 @@ impl PrivateEngine {
         let me = i32::try_from(std::process::id()).unwrap_or(0);
         pids.filter(|pid| *pid != me && names_it(pid)).filter_map(Pid::from_raw).collect()
     }
-
-    fn mounts(&self) -> Vec<String> {
-        let dir = self.dir.path().display().to_string();
-        let table = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-        let points = table.lines().filter_map(|line| line.split(' ').nth(4)).filter(|p| p.starts_with(&dir));
-        points.map(str::to_owned).collect()
-    }
 }
 
 impl Drop for PrivateEngine {
@@ -344,7 +372,7 @@ impl Drop for PrivateEngine {
         if std::thread::panicking() {
             let log = std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
             let tail: Vec<&str> = log.lines().rev().take(30).collect();
-            eprintln!("the private engine's last words, last first:\n{}", tail.join("\n"));
+            eprintln!("the log of the private engine ({:?}), last line first:\n{}", self.options.kind, tail.join("\n"));
         }
         self.scour();
     }

@@ -11,6 +11,7 @@ use cli::client::Client;
 use orchestrator::server::{ServerConfig, start};
 use proto::assignment::Assignment;
 use proto::task_state::Phase;
+use tests::scratch::Scratch;
 
 /// SHA-256 over the containers' specs as d8e0ddc wrote them, its first 16 digits.
 const SHOP_HASHES: [(&str, &str); 5] = [
@@ -21,8 +22,8 @@ const SHOP_HASHES: [(&str, &str); 5] = [
     ("user", "92673ddc25c97d5d"),
 ];
 
-fn unpacked(archive: &Path) -> tempfile::TempDir {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+fn unpacked(archive: &Path) -> Scratch {
+    let dir = Scratch::new();
     let tar = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir.path()).status();
     assert!(tar.is_ok_and(|status| status.success()), "tar unpacks {}", archive.display());
     dir

@@ -19,6 +19,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tests::docker::wire::free_port;
+use tests::scratch::Scratch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -51,7 +52,7 @@ fn on_alpha(test: &str, screen: impl AsyncFnOnce(&mut Screen)) {
 /// A cluster of one node, and ctl on a terminal that is a buffer.
 struct Screen {
     name: String,
-    dir: tempfile::TempDir,
+    dir: Scratch,
     engine: FakeRuntime,
     server: RunningServer,
     stop: CancellationToken,
@@ -62,7 +63,7 @@ struct Screen {
 
 impl Screen {
     async fn start(test: &str) -> Screen {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = Scratch::new();
         let at = |name: &str| dir.path().join(name);
         // Each test has a range of its own among this host's loopback addresses: the resolver needs one to listen on.
         let number = TESTS.iter().position(|t| *t == test).expect("it is in the list") + 10;

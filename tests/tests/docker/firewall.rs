@@ -5,7 +5,8 @@
 use std::process::Command;
 
 use tests::docker::dev::{Dev, project, service};
-use tests::docker::private_engine::{Options, PrivateEngine};
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::private_engine::PrivateEngine;
 use tests::docker::until;
 
 /// Runs a shell's line in the engine's network.
@@ -17,7 +18,7 @@ fn there(engine: &PrivateEngine, line: &str) {
 
 #[test]
 fn a_firewall_before_the_resolver_is_told_with_its_remedy() {
-    let engine = PrivateEngine::start(Options::default());
+    let engine = PrivateEngine::start(EngineKind::Containerd);
     // As ufw has it: in comes what answers, and what the host says to itself.
     there(
         &engine,

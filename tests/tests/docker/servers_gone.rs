@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use proto::v1;
 use tests::docker::dev::{project, service};
 use tests::docker::engine::Container;
+use tests::docker::engine_kind::Engines;
 use tests::docker::load::{Clients, Way};
 use tests::docker::node::Node;
 use tests::docker::private_engine::{Options, PrivateEngine};
@@ -73,8 +74,8 @@ impl World {
     async fn new() -> World {
         let lab = Lab::of(ALL.len()).await;
         let engines = std::thread::scope(|scope| {
-            let start = || PrivateEngine::start(Options { data_mb: 384, ..Options::default() });
-            [scope.spawn(start), scope.spawn(start)].map(|started| started.join().expect("an engine starts"))
+            let start = |at| PrivateEngine::start(Options { data_mb: 384, ..Engines::ClassicStore.kind(at).into() });
+            [0, 1].map(|at| scope.spawn(move || start(at))).map(|started| started.join().expect("an engine starts"))
         });
         let mut nodes = Vec::new();
         for (number, engine) in engines.into_iter().enumerate() {

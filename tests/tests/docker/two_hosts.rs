@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tests::docker::dev::{program, project, service};
+use tests::docker::engine_kind::{EngineKind, Engines};
 use tests::docker::private_engine::{Options, PrivateEngine};
 use tests::docker::until;
 
@@ -23,8 +24,8 @@ struct Host {
 }
 
 impl Host {
-    fn new() -> Host {
-        let engine = PrivateEngine::start(Options { data_mb: 384, ..Options::default() });
+    fn new(kind: EngineKind) -> Host {
+        let engine = PrivateEngine::start(Options { data_mb: 384, ..kind.into() });
         let home = engine.beside().join("home");
         std::fs::create_dir(&home).expect("a directory");
         Host { engine, home }
@@ -129,7 +130,7 @@ fn nodes(first: &Host) -> Vec<Value> {
 fn three_lines_from_the_tarball_and_the_next_version_touches_no_container() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let tarball = tarball(dir.path()).display().to_string();
-    let (first, second) = (Host::new(), Host::new());
+    let [first, second] = [0, 1].map(|at| Host::new(Engines::ClassicStore.kind(at)));
     join([&first, &second], ["10.88.77.11", "10.88.77.12"]);
 
     // The three lines.

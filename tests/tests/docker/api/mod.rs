@@ -10,6 +10,7 @@ use std::path::Path;
 use agent::link::ServerAddress;
 use tests::council::Council;
 use tests::docker::netns::Netns;
+use tests::scratch::Scratch;
 use tests::site::{LONG, Site};
 use workbench::{ROOT, Workbench};
 
@@ -50,9 +51,9 @@ fn a_follower_answers_programs_as_the_leader_does() {
 #[test]
 fn a_cluster_with_the_ed25519_authority_of_the_first_release_lets_programs_in() {
     isolated(async || {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = Scratch::new();
         let archive = Path::new(ROOT).join("tests/fixtures/data-d8e0ddc.tar.gz");
-        let tar = std::process::Command::new("tar").arg("-xzf").arg(archive).current_dir(&dir).status();
+        let tar = std::process::Command::new("tar").arg("-xzf").arg(archive).current_dir(dir.path()).status();
         assert!(tar.expect("tar runs").success());
         let site = Site::open(dir, LONG, false).await;
         let bench = Workbench::new(site.dir.path().join("api.sock"), site.operators());

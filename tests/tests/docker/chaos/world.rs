@@ -3,8 +3,9 @@
 use proto::v1;
 use tests::crowd;
 use tests::docker::dev::project;
+use tests::docker::engine_kind::Engines;
 use tests::docker::node::Node;
-use tests::docker::private_engine::{Options, PrivateEngine};
+use tests::docker::private_engine::PrivateEngine;
 use tests::lab::Lab;
 use tests::site::{snapshot, until};
 
@@ -23,7 +24,7 @@ pub struct World {
 
 impl World {
     pub async fn new() -> World {
-        let engines = ALL.map(|_| std::thread::spawn(|| PrivateEngine::start(Options::default())));
+        let engines = ALL.map(|at| std::thread::spawn(move || PrivateEngine::start(Engines::ClassicStore.kind(at))));
         let mut lab = Lab::on_disks(ALL.len()).await;
         // A line of the audit for each of a million writes would fill the disk.
         ALL.iter().for_each(|at| {

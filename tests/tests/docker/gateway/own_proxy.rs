@@ -5,6 +5,7 @@ use std::path::Path;
 
 use rustix::process::Signal;
 use tests::docker::dev::{project, service};
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 
 use crate::gateway::site::assert_has;
@@ -19,7 +20,7 @@ fn labelled(name: &str) -> String {
 
 #[test]
 fn the_gateway_takes_over_only_when_it_is_told_to() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Installed);
     let until_explained = |part: &str| eventually(part, || ctl(&host, "why a.test").out.contains(part));
     let bind = || host.net.enter(|| TcpListener::bind("0.0.0.0:80"));
     let proxy = bind().expect("no route, no port");
@@ -45,7 +46,7 @@ fn the_gateway_takes_over_only_when_it_is_told_to() {
 
 #[test]
 fn a_proxy_on_one_port_keeps_the_gateway_from_both() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Classic);
     let is_listening = || !host.net.sh("ss -Hltn 'sport = 443'").is_empty();
     let _proxy = host.net.enter(|| TcpListener::bind("127.0.0.1:80")).expect("no route, no port");
     host.apply(&labelled("p").replace("http://a.test", "a.test"));

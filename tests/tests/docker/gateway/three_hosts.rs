@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use rustix::process::Signal;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{gone, project, service};
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::netns::echo;
 use tests::docker::{amount, figures};
@@ -31,7 +32,7 @@ fn shop(release: u64) -> String {
 
 #[test]
 fn https_on_every_node_without_a_lost_request() {
-    let cluster = three_servers();
+    let cluster = three_servers(Engines::ClassicStore);
     let mut lab = Lab { pebble: Pebble::start(&cluster), cluster };
     lab.first_route();
     lab.other_project();

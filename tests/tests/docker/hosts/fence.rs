@@ -7,6 +7,7 @@ use std::time::Instant;
 use rustix::process::{Signal, kill_process};
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::{amount, figures};
 
@@ -19,7 +20,7 @@ fn uptimes(host: &Host) -> Vec<f64> {
 
 #[test]
 fn the_old_container_has_ended_before_the_new_one_begins() {
-    let cluster = three_servers();
+    let cluster = three_servers(Engines::ContainerdStore);
     let script = "while true; do cat /proc/uptime; sleep 0.02; done";
     cluster.hosts[0]
         .apply(&project("p", &[service("one", script, "    x-wherry: {on_lost: fence, lost_after: 5s}\n")]));

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{Said, service};
 use tests::docker::engine::get_at;
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 
 /// Longer than the brake, which a loaded machine may set off.
@@ -21,8 +22,8 @@ pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Hosts `h0`, `h1` and `h2`, set up as the manual says.
-pub fn three_servers() -> Cluster {
-    let cluster = Cluster::wired(3);
+pub fn three_servers(engines: Engines) -> Cluster {
+    let cluster = Cluster::wired(3, engines);
     let line = cluster.hosts[0].cluster(&["init", "--servers", "3", "--name", "h0"]).expect(0).out;
     for at in [1, 2] {
         join(&cluster, at, 0, line.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=..."));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tests::docker::dev::project;
+use tests::docker::engine_kind::Engines;
 use tests::docker::load::{Clients, Way};
 use tests::docker::{amount, figures};
 
@@ -10,7 +11,7 @@ use crate::hosts::setup::{ctl, cut_until_replaced, eventually, leader, running, 
 
 #[test]
 fn after_a_silence_the_same_containers_run_as_before() {
-    let cluster = three_servers();
+    let cluster = three_servers(Engines::ClassicStore);
     cluster.hosts[0].apply(&project("p", &[web("web", 8001, 3)]));
     let all = || cluster.hosts.iter().map(running).collect::<Vec<_>>();
     let before = all();

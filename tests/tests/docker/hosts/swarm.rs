@@ -1,12 +1,13 @@
-//! Docker Swarm on hosts of the same kind, for comparison: three managers with their default settings.
+//! Docker Swarm on the installed engine, for comparison: three managers with their default settings.
 
 use tests::docker::cluster::Cluster;
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::{IMAGE, figures};
 
 use crate::hosts::setup::{cut_until_replaced, eventually, running};
 
 pub fn measure_cuts(cuts: usize) {
-    let cluster = Cluster::wired(3);
+    let cluster = Cluster::wired_with(&[EngineKind::Installed; 3]);
     let docker = |at: usize, line: &str| cluster.hosts[at].engine.attempt(&line.split(' ').collect::<Vec<_>>());
     let must = |at, line: &str| docker(at, line).expect(line);
     must(0, &format!("swarm init --advertise-addr {}", Cluster::address(0)));

@@ -6,6 +6,7 @@ use std::net::{IpAddr, UdpSocket};
 use rustix::process::{Signal, kill_process};
 use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::dev::project;
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::netns::{Netns, SILENCE, echo, exchange};
 use tests::docker::{until, until_true};
@@ -41,7 +42,7 @@ fn lose_agent(host: &Host, is_lost: impl FnMut() -> bool) {
 
 #[test]
 fn three_hosts_are_one_network_under_the_rules_of_every_docker() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::of(3, Engines::ContainerdStore);
     let (hosts, outside) = (&cluster.hosts, &cluster.switch);
     let services = [
         idle("web", "deploy: {mode: global} | networks: [front, back]"),
@@ -99,7 +100,7 @@ fn three_hosts_are_one_network_under_the_rules_of_every_docker() {
 
 #[test]
 fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::of(2, Engines::ClassicStore);
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     first.apply(&project("p", &[on("pi", "client", ""), on("pi-2", "web", "")]));
     let (client, web) = (first.task("p-client-1"), serving(second, "p-web-1"));
@@ -154,7 +155,7 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
 
 #[test]
 fn an_update_waits_for_a_node_that_still_sends_to_the_old_task() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::of(2, Engines::ClassicStore);
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     let deploy = "deploy: {placement: {constraints: [node.hostname == pi]}, update_config: {monitor: 100ms}}";
     let release = |n: u32| {

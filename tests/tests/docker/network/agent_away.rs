@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tests::docker::dev::{gone, project};
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::netns::echo;
 use tests::docker::{amount, figures, until_true};
@@ -13,7 +14,7 @@ use crate::network::setup::{HOST, OUTSIDE, PORT, idle, outside, resolve, serving
 
 #[test]
 fn nothing_is_lost_while_the_agent_is_killed_stopped_and_upgraded() {
-    let mut host = Host::alone();
+    let mut host = Host::alone(EngineKind::Containerd);
     let outside = outside(&host);
     host.apply(&project("p", &[idle("client", ""), idle("web", "ports: ['8000:7000', '8000:7000/udp']")]));
     let (client, web, vip) = (host.task("p-client-1"), serving(&host, "p-web-1"), host.service_address("p/web"));

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use tests::docker::cluster::Cluster;
+use tests::docker::engine_kind::Engines;
 use tests::docker::figures;
 
 /// Erlang starts slowly on a busy machine.
@@ -37,7 +38,7 @@ fn clients_reconnect_and_no_acknowledged_write_is_lost() {
 }
 
 fn lose_a_host(stack: &str, image: &str, members: u64) {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::of(3, Engines::ClassicStore);
     for host in &cluster.hosts {
         host.engine.resize(2048);
         host.engine.load_image(image);

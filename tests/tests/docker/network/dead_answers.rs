@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::project;
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::address_in;
 use tests::docker::netns::Netns;
 use tests::docker::wire::lookup;
@@ -92,7 +93,7 @@ impl Replica {
 
 #[test]
 fn a_dead_task_leaves_the_answers_of_every_node() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::of(3, Engines::ContainerdStore);
     let server = &cluster.hosts[0];
     let keys = "restart: always | x-wherry: {drain: 1s, health: {tcp: {port: 7000}, interval: 100ms, start_interval: 100ms, timeout: 60s, retries: 1}} \
         | deploy: {endpoint_mode: dnsrr, placement: {max_replicas_per_node: 1, constraints: [node.hostname != pi]}}";

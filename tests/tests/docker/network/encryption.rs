@@ -11,6 +11,7 @@ use proto::overlay::WireguardInfo;
 use rustix::process::Signal;
 use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::dev::{program, project};
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::{Host, RunningTask};
 use tests::docker::netns::Netns;
 use tests::docker::until_true;
@@ -48,7 +49,7 @@ fn rotate_key(of: &Host, hosts: &[Host]) {
 
 #[test]
 fn a_node_that_asks_for_encryption_sends_and_gets_nothing_in_the_clear() {
-    let cluster = Cluster::wired(3);
+    let cluster = Cluster::wired(3, Engines::ClassicStore);
     let (hosts, switch) = (&cluster.hosts, &cluster.switch);
     switch.sh(
         "nft 'table bridge tap { counter clear {}; counter others {}; chain c { type filter hook prerouting priority 0;
@@ -103,7 +104,7 @@ fn a_node_that_asks_for_encryption_sends_and_gets_nothing_in_the_clear() {
 
 #[test]
 fn one_end_behind_nat_works_and_two_say_so() {
-    let cluster = Cluster::wired(3);
+    let cluster = Cluster::wired(3, Engines::ContainerdStore);
     let hosts = &cluster.hosts;
     cluster.switch.sh(
         "ip link set port0 nomaster; ip addr add 172.31.0.254/24 dev port0; echo 1 >/proc/sys/net/ipv4/ip_forward

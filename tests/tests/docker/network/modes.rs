@@ -1,6 +1,7 @@
 //! `network_mode: host` and `service:NAME`, with names and health checks.
 
 use tests::docker::dev::project;
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::until_true;
 use tests::docker::wire::{get, get_local};
@@ -9,7 +10,7 @@ use crate::network::setup::{idle, resolve, running};
 
 #[test]
 fn services_on_the_network_of_the_host_and_of_another_service_are_found_and_checked() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Installed);
     let manifest = |release: u32| {
         let quick = "deploy: {update_config: {monitor: 1s}}";
         let hello = |name: &str, mode: &str| {

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use tests::docker::dev::project;
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::netns::echo;
 use tests::docker::until_true;
@@ -14,7 +15,7 @@ use crate::network::setup::{PORT, idle, serving};
 
 #[test]
 fn connections_from_reused_ports_outlive_the_earlier_container() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Classic);
     let manifest = |release: u64| {
         let keys = format!("environment: {{R: {release}}} | deploy: {{update_config: {{monitor: 1s}}}}");
         project("p", &[idle("client", ""), idle("web", &keys).replace("period: 1s", "period: 100s")])

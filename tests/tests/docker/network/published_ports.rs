@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use tests::docker::dev::project;
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::netns::echo;
 use tests::docker::until_true;
@@ -11,7 +12,7 @@ use crate::network::setup::{HOST, HOST_V6, OUTSIDE, OUTSIDE_V6, PORT, idle, outs
 
 #[test]
 fn the_client_is_seen_over_tcp_and_udp_in_both_families() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Containerd);
     let outside = outside(&host);
     let ports = "ports: ['8000:7000', '8000:7000/udp', '8001:7001', '8001:7001/udp', {target: 7000, published: 8002, mode: host}]";
     host.apply(

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::project;
+use tests::docker::engine_kind::Engines;
 use tests::docker::netns::Netns;
 
 use crate::network::docker_rules::under_each;
@@ -14,7 +15,7 @@ type Check<'a> = (&'a str, &'a Netns, (IpAddr, u16), Vec<IpAddr>);
 
 #[test]
 fn thirty_six_checks_hold_over_tcp_and_udp() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::of(2, Engines::ClassicStore);
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     let world = outside(first);
     let services = [

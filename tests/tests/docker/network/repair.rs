@@ -2,6 +2,7 @@
 
 use rustix::process::Signal;
 use tests::docker::dev::project;
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::until_true;
 
@@ -9,7 +10,7 @@ use crate::network::setup::{HOST, OUTSIDE, PORT, idle, outside, serving};
 
 #[test]
 fn what_is_flushed_is_repaired_with_an_event_and_removed_on_request() {
-    let mut host = Host::alone();
+    let mut host = Host::alone(EngineKind::Installed);
     let outside = outside(&host);
     let services = [idle("app", ""), idle("web", "ports: ['8000:7000']"), idle("other", "networks: [own]")];
     host.apply(&(project("p", &services) + "networks: {own: {}}"));
@@ -51,7 +52,7 @@ fn what_is_flushed_is_repaired_with_an_event_and_removed_on_request() {
 
 #[test]
 fn another_firewall_an_overlapping_route_and_a_missing_privilege_are_named() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Classic);
     host.net.sh("nft 'table inet office { chain wall { type filter hook forward priority 0; policy drop; }; }'");
     host.apply(&project("p", &[idle("app", "")]));
     let reason = || host.get("nodes")[0]["reason"].as_str().unwrap_or_default().to_owned();

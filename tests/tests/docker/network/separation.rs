@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 use tests::docker::dev::project;
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::netns::{SILENCE, echo};
 use tests::docker::until_true;
@@ -14,7 +15,7 @@ use crate::network::setup::{DOCKER_RESOLVER, HOST, OUTSIDE, PORT, idle, outside,
 
 #[test]
 fn networks_are_apart_under_the_rules_of_every_docker() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Containerd);
     let outside = outside(&host);
     let services = [
         idle("app", "networks: [front, back]"),
@@ -82,7 +83,7 @@ fn networks_are_apart_under_the_rules_of_every_docker() {
 
 #[test]
 fn projects_meet_on_an_external_network_and_part_without_a_restart() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Installed);
     let shared = "networks: {edge: {external: true, name: proxy}}";
     let blog = |networks: &str| project("blog", &[idle("posts", networks), idle("web", networks)]) + shared;
     host.apply(&(project("front", &[idle("proxy", "networks: [default, edge]"), idle("web", "")]) + shared));

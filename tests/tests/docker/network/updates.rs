@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tests::docker::dev::project;
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::netns::{SILENCE, echo, exchange};
 use tests::docker::wire::get_within;
@@ -13,7 +14,7 @@ use crate::network::setup::{PORT, idle, resolve, running, serving};
 
 #[test]
 fn no_request_to_the_service_address_fails_though_the_program_is_slow_to_listen() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Classic);
     let manifest = |release: u64| {
         let web = |name, order, port| {
             let keys = format!(
@@ -56,7 +57,7 @@ fn no_request_to_the_service_address_fails_though_the_program_is_slow_to_listen(
 
 #[test]
 fn udp_moves_to_the_next_container_and_tcp_drains() {
-    let host = Host::alone();
+    let host = Host::alone(EngineKind::Containerd);
     let manifest = |release: u64| {
         let web = idle("web", &format!("environment: {{R: {release}}} | deploy: {{update_config: {{monitor: 1s}}}}"));
         project("p", &[idle("client", ""), web.replace("period: 1s", "period: 100s")])

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{gone, project};
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::load::{Clients, Tally, Way};
 use tests::docker::netns::Netns;
@@ -44,7 +45,7 @@ fn manifest() -> String {
 
 #[test]
 fn hosts_are_upgraded_one_by_one_under_load() {
-    let mut cluster = Cluster::wired(3);
+    let mut cluster = Cluster::wired(3, Engines::ClassicStore);
     let today = cluster.hosts[0].program.clone();
     let earlier = std::env::var_os("WHERRY_OLD_PROGRAM").map(PathBuf::from).unwrap_or_else(|| {
         let copy = cluster.hosts[0].engine.beside().join("wherry");

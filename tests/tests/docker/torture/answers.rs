@@ -5,15 +5,16 @@
 use std::time::Duration;
 
 use tests::docker::dev::{Dev, project, service};
-use tests::docker::private_engine::{Options, PrivateEngine, until_said};
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::private_engine::{PrivateEngine, until_said};
 use tests::docker::proxy::Proxy;
 use tests::docker::until_true;
 
 /// A list every 10 s, 10 s for its answer, and as much again for another one.
 const WITHIN: Duration = Duration::from_secs(40);
 
-fn running() -> (PrivateEngine, Proxy, Dev) {
-    let engine = PrivateEngine::start(Options::default());
+fn running(kind: EngineKind) -> (PrivateEngine, Proxy, Dev) {
+    let engine = PrivateEngine::start(kind);
     let proxy = Proxy::between(&engine.beside().join("proxy.sock"), &engine.socket());
     let mut dev = Dev::within("answers", &engine, &proxy.host());
     dev.begin();
@@ -24,7 +25,7 @@ fn running() -> (PrivateEngine, Proxy, Dev) {
 
 #[test]
 fn answers_that_hang_in_the_middle_touch_nothing_and_are_told() {
-    let (_engine, proxy, mut dev) = running();
+    let (_engine, proxy, mut dev) = running(EngineKind::Installed);
     let before = dev.containers("ans");
     proxy.hang(true);
     until_true("an answer hangs", || proxy.hung() > 0);
@@ -44,7 +45,7 @@ fn answers_that_hang_in_the_middle_touch_nothing_and_are_told() {
 
 #[test]
 fn a_death_that_is_not_announced_is_noticed_by_the_next_list() {
-    let (engine, proxy, mut dev) = running();
+    let (engine, proxy, mut dev) = running(EngineKind::Classic);
     let before = dev.containers("ans");
     proxy.drop_events(true);
     let container = dev.container("ans/web.1");

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use tests::docker::dev::{Dev, project};
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::private_engine::{Options, PrivateEngine, until_said};
 use tests::docker::{IMAGE, until_true};
 
@@ -69,7 +70,7 @@ fn until_all_ready(dev: &Dev) {
 
 #[test]
 fn a_paused_engine_is_waited_for_and_what_runs_serves_on() {
-    let (engine, mut dev) = running(Options::default());
+    let (engine, mut dev) = running(EngineKind::Containerd.into());
     let before = dev.containers("tort");
     engine.pause();
     assert!(serves(&engine), "the engine is not needed to serve");
@@ -83,7 +84,7 @@ fn a_paused_engine_is_waited_for_and_what_runs_serves_on() {
 
 #[test]
 fn a_killed_engine_leaves_containers_that_are_adopted_as_they_are() {
-    let (mut engine, mut dev) = running(Options { live_restore: true, ..Options::default() });
+    let (mut engine, mut dev) = running(Options { live_restore: true, ..EngineKind::Installed.into() });
     let before = dev.containers("tort");
     engine.kill();
     assert!(serves(&engine), "the engine is not needed to serve");
@@ -97,7 +98,7 @@ fn a_killed_engine_leaves_containers_that_are_adopted_as_they_are() {
 
 /// Its containers end with the engine and begin with it, in place.
 fn ended_with_its_engine(end: impl FnOnce(&mut PrivateEngine)) {
-    let (mut engine, mut dev) = running(Options::default());
+    let (mut engine, mut dev) = running(EngineKind::Classic.into());
     let before = dev.containers("tort");
     end(&mut engine);
     until_told_of_the_engine(&dev);

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use tests::docker::dev::{Dev, project, service};
+use tests::docker::engine_kind::EngineKind;
 use tests::docker::private_engine::{Options, PrivateEngine, until_said};
 use tests::docker::{IMAGE, until_true};
 
@@ -42,7 +43,7 @@ fn until_ready(dev: &Dev, task: &str) {
 
 #[test]
 fn a_full_disk_is_told_and_what_waits_for_space_starts_once_there_is_some() {
-    let (engine, mut dev) = running(Options { data_mb: 64, ..Options::default() });
+    let (engine, mut dev) = running(Options { data_mb: 64, ..EngineKind::Containerd.into() });
     let before = dev.containers("calm");
     let filler = engine.fill();
     apply(&dev, &project("sick", &[service("web", STAYS, "")]));
@@ -57,7 +58,7 @@ fn a_full_disk_is_told_and_what_waits_for_space_starts_once_there_is_some() {
 
 #[test]
 fn an_image_that_is_gone_and_registries_that_refuse_or_are_silent_are_told() {
-    let (mut engine, mut dev) = running(Options::default());
+    let (mut engine, mut dev) = running(EngineKind::Installed.into());
     let before = dev.containers("calm");
     // Nobody listens at the first port; at the second somebody who never says a word.
     let (refusing, silent) = ("127.0.0.1:5001/shop:1", "127.0.0.1:5002/shop:1");
@@ -93,7 +94,7 @@ fn an_image_that_is_gone_and_registries_that_refuse_or_are_silent_are_told() {
 
 #[test]
 fn an_image_removed_under_a_container_matters_only_to_the_next_one() {
-    let (engine, mut dev) = running(Options::default());
+    let (engine, mut dev) = running(EngineKind::Classic.into());
     let before = dev.containers("calm");
     engine.docker(&["rmi", "--force", IMAGE]);
     assert!(engine.attempt(&["image", "inspect", IMAGE]).is_err(), "the fault counts only if the image is gone");

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
+use tests::docker::engine_kind::{EngineKind, Engines};
 use tests::docker::host::Host;
 use tests::docker::netns::Netns;
 use tests::docker::wireguard_go::WireguardGo;
@@ -33,10 +34,10 @@ pub fn run(report: &mut Report) {
 }
 
 fn one_host(report: &Report) {
-    let (host, outside, _servers) = cluster(Host::bare());
+    let (host, outside, _servers) = cluster(Host::bare(EngineKind::Installed));
     let (client, web, vip) = (host.task("p-client-1"), host.task("p-web-1"), host.service_address("p/web"));
 
-    let plain = Host::bare();
+    let plain = Host::bare(EngineKind::Installed);
     plain.engine.docker(&["network", "create", "--subnet", "10.254.0.0/24", "plain"]);
     let [plain_web, plain_client] = ["web", "client"].map(|name| {
         plain.engine.docker(&[
@@ -66,7 +67,7 @@ fn one_host(report: &Report) {
     compare(report, ANSWERS, ("at 127.0.0.11", &client.net, resolver), ("Docker's resolver", &plain_client, resolver));
 
     if let Some(program) = std::env::var_os("WHERRY_OLD_PROGRAM") {
-        let mut earlier = Host::bare();
+        let mut earlier = Host::bare(EngineKind::Installed);
         earlier.program = program.into();
         let (_earlier, beside, _servers) = cluster(earlier);
         let to = [198, 51, 100, 1].into();
@@ -93,7 +94,7 @@ fn cluster(host: Host) -> (Host, Netns, LoadServers) {
 
 /// Beside containers of plain Docker networks, on two other hosts, with a VXLAN tunnel that is routed by hand.
 fn two_hosts(report: &Report) {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::of(2, Engines::ClassicStore);
     let on = |name, node| {
         service(
             name,
@@ -103,7 +104,7 @@ fn two_hosts(report: &Report) {
     };
     cluster.hosts[0].apply(&project("p", &[on("client", "pi"), on("web", "pi-2")]));
     let (client, web) = (cluster.hosts[0].task("p-client-1"), cluster.hosts[1].task("p-web-1"));
-    let plain = Cluster::wired(2);
+    let plain = Cluster::wired(2, Engines::ClassicStore);
     let [plain_client, plain_web] = [(1, 2), (2, 1)].map(|(own, other)| {
         let host = &plain.hosts[own - 1];
         host.engine.docker(&[

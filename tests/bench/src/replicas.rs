@@ -10,6 +10,7 @@ use serde_json::json;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine::{post_at, wall_ns};
+use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::{IMAGE, until_true};
 
@@ -24,7 +25,7 @@ const SCRIPT: &str = "exec sleep 1000000";
 
 pub fn run(report: &Report) {
     report.part("replicas: 30 on three hosts, from the call to running");
-    let (cluster, plain) = (Cluster::of(HOSTS), Cluster::wired(HOSTS));
+    let (cluster, plain) = (Cluster::of(HOSTS, Engines::ClassicStore), Cluster::wired(HOSTS, Engines::ClassicStore));
     for host in &plain.hosts {
         host.engine.docker(&["network", "create", "--subnet", "10.254.77.0/24", "plain"]);
         std::fs::write(host.engine.beside().join("resolv.conf"), "nameserver 10.254.77.1\n").expect("writable");

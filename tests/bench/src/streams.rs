@@ -10,6 +10,7 @@ use agent::link::Link;
 use proto::v1::GetSnapshotRequest;
 use proto::v1::control_client::ControlClient;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use tests::docker::engine_kind::Engines;
 use tests::docker::laptop::{Laptop, far};
 
 use crate::report::{Report, Values};
@@ -32,7 +33,7 @@ pub fn run(report: &Report) -> anyhow::Result<()> {
     report.part("streams: other calls beside cp, port-forward and exec");
     let processors = sched_getaffinity(None)?;
     pin_thread(1)?;
-    let laptop = Laptop::beside_two_hosts();
+    let laptop = Laptop::beside_two_hosts(Engines::ClassicStore);
     let hosts = &laptop.cluster.hosts;
     let pids =
         [hosts[0].process("orchestrator"), hosts[1].process("agent")].map(|pid| pid.as_raw_pid().cast_unsigned());

@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 use super::event::{Ask, Back, Event, Fact, Reply};
 use super::{Council, WALL_BEGIN_MS};
-use crate::site::node_info;
+use crate::node_info::node_info;
 
 /// The node that is labelled.
 pub const NODE: NodeId = NodeId(1);

@@ -40,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Arguments;
 
 use crate::invariants::{self, Promises};
-use crate::site::node_info;
+use crate::node_info::node_info;
 use event::{Event, Fact, Place};
 use params::{Params, Trouble};
 use rng::Rng;

@@ -1,0 +1,8 @@
+//! The simulator. It is a crate of its own so that it is optimised in test builds, and the rest of the harness is not.
+//!
+//! `sim`: a whole cluster in one thread, from a seed. `invariants`: what it must keep, one file per promise.
+//! `sim::council`: several servers, the same way, with promises of their own.
+
+pub mod invariants;
+pub mod node_info;
+pub mod sim;
