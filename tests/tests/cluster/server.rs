@@ -534,6 +534,15 @@ async fn events_are_told_once_in_order_and_go_on_where_a_reader_stopped() {
     assert_eq!(refused.code(), Code::OutOfRange);
 }
 
+/// A busy debug build can need longer for a large project than a server waits. The outcome is then unknown, and a client
+/// sends the request again under the same id.
+async fn apply_until_answered(control: &mut ControlClient<Channel>, request: v1::ApplyProjectRequest) {
+    let begun = std::time::Instant::now();
+    while let Err(status) = control.apply_project(request.clone()).await {
+        assert!(status.code() == Code::DeadlineExceeded && begun.elapsed() < tests::site::PATIENCE, "{status}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_whom_the_ring_overtook_is_told_how_many_it_missed() {
     let server = Server::new().await;
@@ -544,7 +553,7 @@ async fn a_reader_whom_the_ring_overtook_is_told_how_many_it_missed() {
         let services: Vec<(&str, v1::ServiceSpec)> = names.iter().map(|n| (n.as_str(), service(&image))).collect();
         apply(round, project(&services))
     };
-    control.apply_project(many(1)).await.expect("applied");
+    apply_until_answered(&mut control, many(1)).await;
     // A window of one page: what waits on the way is little.
     let narrow = Endpoint::from_static("http://wherry").initial_stream_window_size(4_096);
     let mut reader = ControlClient::new(connect_with(server.dir.path().join("api.sock"), narrow).await);
@@ -554,7 +563,7 @@ async fn a_reader_whom_the_ring_overtook_is_told_how_many_it_missed() {
     assert_eq!(first.missed, 0);
     // It does not read while more happens than is kept.
     for round in 2..=24 {
-        control.apply_project(many(round)).await.expect("applied");
+        apply_until_answered(&mut control, many(round)).await;
     }
     let last = events_of(&mut control, v1::WatchEventsRequest { once: true, ..Default::default() }).await;
     let last = last.last().expect("a batch").last;
