@@ -1,6 +1,6 @@
 # One way to run things, the same for a person and for CI.
 .DEFAULT_GOAL := help
-.PHONY: help quickstart demo stacks hosts chaos known-bugs images dist test lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
+.PHONY: help quickstart demo stacks hosts chaos known-bugs images dist test check lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -19,6 +19,9 @@ dist: ## one static program with units, installer and checksum, in dist/
 
 test: ## every test, with what they need set up first; skipping fails
 	@packaging/test
+
+check: lint ## the linters, and every test that needs no Docker
+	@packaging/test --profile check
 
 lint: ## format and lints, as strict as CI
 	@packaging/lint
