@@ -10,11 +10,13 @@ use sd_notify::NotifyState;
 use std::ffi::OsString;
 use std::io::Read;
 use std::net::IpAddr;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::raft::SnapshotRule;
 use crate::restore::{self, Preparation};
 use crate::server::{Join, RunningServer, ServerConfig, Tcp, start};
 
@@ -74,6 +76,9 @@ struct Arguments {
     /// Further DNS names or addresses under which programs reach this server, for its certificate
     #[arg(long, value_name = "NAME", value_delimiter = ',', env = "WHERRY_TLS_NAMES", value_parser = tls_name)]
     tls_name: Vec<String>,
+    /// Take a snapshot after this many bytes of log; for tests
+    #[arg(long, value_name = "BYTES", env = "WHERRY_SNAPSHOT_AFTER_BYTES", hide = true)]
+    snapshot_after_bytes: Option<NonZeroU64>,
 }
 
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(30 * 86_400);
@@ -158,6 +163,8 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         return Ok(());
     }
     let join = join(&arguments)?;
+    let usual = SnapshotRule::default();
+    let after_bytes = arguments.snapshot_after_bytes.map_or(usual.after_bytes, NonZeroU64::get);
     let config = ServerConfig {
         api_socket: arguments.run_dir.join("api.sock"),
         agents_socket: arguments.run_dir.join("agents.sock"),
@@ -169,6 +176,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         range: arguments.range,
         used: crate::routes::used()?,
         tcp: tcp(arguments.listen, arguments.advertise, arguments.tls_name)?,
+        snapshots: SnapshotRule { after_bytes, ..usual },
     };
     let mut terminate = signal(SignalKind::terminate())?;
     // Handle signals during startup too: joining a cluster can wait indefinitely.

@@ -72,6 +72,7 @@ impl Council {
             dev: false,
             range: None,
             used: Vec::new(),
+            snapshots: Default::default(),
             tcp: Some(Tcp { listen: local, advertise: local, operators, agents, life: LONG, tls_names: Vec::new() }),
         };
         let running = start(config).await.expect("the server starts");
@@ -115,7 +116,7 @@ impl Council {
         self.servers[at].as_ref().expect("it runs").metrics()
     }
 
-    /// The operators' door of one.
+    /// The operator API of one.
     pub fn control(&self, at: usize) -> ControlClient<Channel> {
         ControlClient::new(Link::Unix(self.socket(at)).channel())
     }

@@ -39,7 +39,7 @@ pub fn node(number: usize) -> String {
 }
 
 /// The connections of all.
-pub fn doors(lab: &Lab) -> Vec<ControlClient<Channel>> {
+pub fn apis(lab: &Lab) -> Vec<ControlClient<Channel>> {
     (0..3 * CONNECTIONS).map(|n| lab.connection(n % 3)).collect()
 }
 
@@ -47,7 +47,7 @@ pub fn doors(lab: &Lab) -> Vec<ControlClient<Channel>> {
 ///
 /// # Errors
 /// When a server refuses one.
-pub async fn streams(lab: &Lab, doors: &[ControlClient<Channel>], count: usize) -> anyhow::Result<Vec<Streamed>> {
+pub async fn streams(lab: &Lab, apis: &[ControlClient<Channel>], count: usize) -> anyhow::Result<Vec<Streamed>> {
     let leader = lab.leader(&[0, 1, 2]).await;
     let agents = AgentsClient::new(Link::Unix(lab.agents_socket(leader)).channel());
     let mut streams = Vec::new();
@@ -62,7 +62,7 @@ pub async fn streams(lab: &Lab, doors: &[ControlClient<Channel>], count: usize) 
         // It stays open until the node is welcome.
         let open = tokio_stream::once(hello(info)).chain(tokio_stream::pending());
         agents.clone().session(open).await?.into_inner().message().await?;
-        streams.push(Streamed::open(Labels::new(doors[number % doors.len()].clone(), number)).await?);
+        streams.push(Streamed::open(Labels::new(apis[number % apis.len()].clone(), number)).await?);
     }
     Ok(streams)
 }
@@ -70,7 +70,7 @@ pub async fn streams(lab: &Lab, doors: &[ControlClient<Channel>], count: usize) 
 /// One client's label.
 #[derive(Debug)]
 pub struct Labels {
-    door: ControlClient<Channel>,
+    api: ControlClient<Channel>,
     node: String,
     client: u64,
     sequence: u64,
@@ -80,8 +80,8 @@ pub struct Labels {
 // === impl Labels ===
 
 impl Labels {
-    fn new(door: ControlClient<Channel>, number: usize) -> Labels {
-        Labels { door, node: node(number), client: client_id(), sequence: 0, revision: 0 }
+    fn new(api: ControlClient<Channel>, number: usize) -> Labels {
+        Labels { api, node: node(number), client: client_id(), sequence: 0, revision: 0 }
     }
 
     fn next(&mut self) -> v1::LabelNodeRequest {
@@ -107,7 +107,7 @@ impl Labels {
     /// When it is refused, or was not what was written last.
     pub async fn call(&mut self) -> anyhow::Result<()> {
         let asked = self.next();
-        let answer = self.door.label_node(asked).await?.into_inner();
+        let answer = self.api.label_node(asked).await?.into_inner();
         self.take(&answer)
     }
 }
@@ -125,7 +125,7 @@ pub struct Streamed {
 impl Streamed {
     async fn open(mut labels: Labels) -> anyhow::Result<Streamed> {
         let (changes, sent) = mpsc::channel(1);
-        let answers = labels.door.make_changes(ReceiverStream::new(sent)).await?.into_inner();
+        let answers = labels.api.make_changes(ReceiverStream::new(sent)).await?.into_inner();
         Ok(Streamed { labels, changes, answers })
     }
 
@@ -161,7 +161,7 @@ impl Crowd {
     /// So many.
     pub async fn start(lab: &Lab, count: usize) -> Crowd {
         let stop = Arc::<AtomicBool>::default();
-        let streams = streams(lab, &doors(lab), count).await.expect("all are let in");
+        let streams = streams(lab, &apis(lab), count).await.expect("all are let in");
         let clients = streams.into_iter().map(|mut client| {
             let stop = stop.clone();
             tokio::spawn(async move {

@@ -60,20 +60,25 @@ impl Lab {
 
     /// The same, with their data below this directory.
     pub async fn below(dir: &Path, count: usize) -> Lab {
-        Lab::new(dir, orchestrator(), count, false).await
+        Lab::new(dir, orchestrator(), count, false, &[]).await
     }
 
     /// The same, by another program.
     pub async fn by(program: PathBuf, count: usize) -> Lab {
-        Lab::new(&std::env::temp_dir(), program, count, false).await
+        Lab::new(&std::env::temp_dir(), program, count, false, &[]).await
     }
 
     /// The same, each with a disk of its own that can fail.
     pub async fn on_disks(count: usize) -> Lab {
-        Lab::new(&std::env::temp_dir(), orchestrator(), count, true).await
+        Lab::on_disks_with(count, &[]).await
     }
 
-    async fn new(below: &Path, program: PathBuf, count: usize, has_disks: bool) -> Lab {
+    /// The same, with these variables in the environment of every server.
+    pub async fn on_disks_with(count: usize, variables: &[(&str, &str)]) -> Lab {
+        Lab::new(&std::env::temp_dir(), orchestrator(), count, true, variables).await
+    }
+
+    async fn new(below: &Path, program: PathBuf, count: usize, has_disks: bool, variables: &[(&str, &str)]) -> Lab {
         let dir = Scratch::below(below);
         let name = format!("wl{}x{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed));
         let programs = vec![program; count];
@@ -83,7 +88,10 @@ impl Lab {
             name,
             servers: Vec::new(),
             programs,
-            environments: vec![Vec::new(); count],
+            environments: vec![
+                variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+                count
+            ],
             channels: Vec::new(),
         };
         ip(&["netns", "add", &lab.bridge()]);
@@ -286,7 +294,7 @@ impl Lab {
         until("a token", async || self.control(0).create_token(asked.clone()).await.ok()).await.into_inner().token
     }
 
-    /// The operators' door of one.
+    /// The operator API of one.
     pub fn control(&self, at: usize) -> ControlClient<Channel> {
         ControlClient::new(self.channels[at].clone())
     }

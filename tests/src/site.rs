@@ -82,10 +82,10 @@ pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, mut look: impl 
 
 /// What a server tells, if it does within three seconds.
 pub async fn snapshot(
-    mut door: ControlClient<Channel>,
+    mut api: ControlClient<Channel>,
     asked: impl tonic::IntoRequest<v1::GetSnapshotRequest>,
 ) -> Option<v1::Snapshot> {
-    let answer = tokio::time::timeout(Duration::from_secs(3), door.get_snapshot(asked)).await;
+    let answer = tokio::time::timeout(Duration::from_secs(3), api.get_snapshot(asked)).await;
     Some(answer.ok()?.ok()?.into_inner())
 }
 
@@ -118,6 +118,7 @@ impl Site {
             dev: false,
             range: bootstrap.then(range),
             used: Vec::new(),
+            snapshots: Default::default(),
             tcp: Some(tcp),
         };
         let running = start(config).await.expect("the server starts");
@@ -142,7 +143,7 @@ impl Site {
         self.ports[1].to_string()
     }
 
-    /// The operators' door on this host.
+    /// The operator API on this host.
     pub fn control(&self) -> ControlClient<Channel> {
         ControlClient::new(Link::Unix(self.dir.path().join("api.sock")).channel())
     }
@@ -194,17 +195,17 @@ impl Site {
     }
 
     /// Runs an agent whose data are in a directory of this name.
-    pub fn run_agent(&self, name: &str, door: ServerAddress) -> Guest {
-        self.run_agent_on(FakeRuntime::new(), name, door)
+    pub fn run_agent(&self, name: &str, api: ServerAddress) -> Guest {
+        self.run_agent_on(FakeRuntime::new(), name, api)
     }
 
     /// The same on an engine that was there before.
-    pub fn run_agent_on(&self, engine: FakeRuntime, name: &str, door: ServerAddress) -> Guest {
-        Guest::start(engine, self.dir.path(), name, door)
+    pub fn run_agent_on(&self, engine: FakeRuntime, name: &str, api: ServerAddress) -> Guest {
+        Guest::start(engine, self.dir.path(), name, api)
     }
 
     /// How an agent joins with the token in a file.
-    pub fn door(&self, token_file: &Path) -> ServerAddress {
+    pub fn api(&self, token_file: &Path) -> ServerAddress {
         ServerAddress::Join(Join { servers: vec![self.agents()], token_file: Some(token_file.to_owned()) })
     }
 
@@ -231,10 +232,10 @@ impl Site {
 
 impl Guest {
     /// Its data are in `dir/name`.
-    pub fn start(engine: FakeRuntime, dir: &Path, name: &str, door: ServerAddress) -> Guest {
+    pub fn start(engine: FakeRuntime, dir: &Path, name: &str, api: ServerAddress) -> Guest {
         let config = agent::Config {
             data_dir: dir.join(name),
-            server: door,
+            server: api,
             docker: "unix:///nowhere.sock".into(),
             labels: [("name".to_owned(), name.to_owned())].into(),
             allow: Default::default(),

@@ -41,14 +41,14 @@ pub struct Writer {
 
 impl Writer {
     /// One write after another, each by the server that answered last, else by the next; resent under its request id.
-    pub fn start(project: &str, doors: Vec<ControlClient<Channel>>) -> Writer {
-        Writer::of(0, project, doors)
+    pub fn start(project: &str, apis: Vec<ControlClient<Channel>>) -> Writer {
+        Writer::of(0, project, apis)
     }
 
     /// The same; every other write carries so many bytes more, which do not fit into one page of the log.
-    pub fn of(bytes: usize, project: &str, doors: Vec<ControlClient<Channel>>) -> Writer {
+    pub fn of(bytes: usize, project: &str, apis: Vec<ControlClient<Channel>>) -> Writer {
         let (told, stop) = (Arc::<Mutex<Vec<Acknowledged>>>::default(), Arc::<AtomicBool>::default());
-        let task = tokio::spawn(write_on(bytes, project.to_owned(), doors, told.clone(), stop.clone()));
+        let task = tokio::spawn(write_on(bytes, project.to_owned(), apis, told.clone(), stop.clone()));
         Writer { project: project.to_owned(), told, stop, task }
     }
 
@@ -81,15 +81,15 @@ impl Writer {
     }
 
     /// The release that a server has now: everything acknowledged must be in it.
-    pub async fn found(&self, door: &ControlClient<Channel>) -> u64 {
-        release_of(&self.project, door).await
+    pub async fn found(&self, api: &ControlClient<Channel>) -> u64 {
+        release_of(&self.project, api).await
     }
 }
 
 /// The release of a project that a server tells of, once it answers.
-pub async fn release_of(project: &str, door: &ControlClient<Channel>) -> u64 {
+pub async fn release_of(project: &str, api: &ControlClient<Channel>) -> u64 {
     let found =
-        until("a server answers", async || snapshot(door.clone(), v1::GetSnapshotRequest::default()).await).await;
+        until("a server answers", async || snapshot(api.clone(), v1::GetSnapshotRequest::default()).await).await;
     found.projects.iter().find(|p| p.name == project).map(|p| p.release).unwrap_or_default()
 }
 
@@ -114,12 +114,12 @@ fn ballast(seed: u64, bytes: usize) -> String {
 async fn write_on(
     bytes: usize,
     name: String,
-    doors: Vec<ControlClient<Channel>>,
+    apis: Vec<ControlClient<Channel>>,
     told: Arc<Mutex<Vec<Acknowledged>>>,
     stop: Arc<AtomicBool>,
 ) {
     let client = client_id();
-    let mut door = 0;
+    let mut api = 0;
     for sequence in 1.. {
         if stop.load(Ordering::Relaxed) {
             return;
@@ -140,14 +140,14 @@ async fn write_on(
             if stop.load(Ordering::Relaxed) && asked.elapsed() > Duration::from_secs(30) {
                 panic!("no server acknowledges any more");
             }
-            let mut control = doors[door % doors.len()].clone();
+            let mut control = apis[api % apis.len()].clone();
             match tokio::time::timeout(ANSWER, control.apply_project(asked_of.clone())).await {
                 Ok(Ok(answer)) => break answer.into_inner().release,
                 // Whether it happened is not known: the same request is answered with its outcome.
                 Ok(Err(_)) => tokio::time::sleep(Duration::from_millis(10)).await,
                 Err(_) => {}
             }
-            door += 1;
+            api += 1;
         };
         let acknowledged = Acknowledged { asked, told: Instant::now(), release };
         told.lock().unwrap_or_else(PoisonError::into_inner).push(acknowledged);

@@ -90,6 +90,7 @@ fn server_config(config: &DevConfig) -> anyhow::Result<ServerConfig> {
         dev: true,
         range: config.range.as_deref().map(str::parse).transpose()?,
         used: orchestrator::routes::used().context("the host's routes cannot be read")?,
+        snapshots: Default::default(),
         tcp: None,
     })
 }

@@ -30,7 +30,9 @@ use crate::pki::authority::AuthorityError;
 use crate::pki::certificates::{self, AuthorityWatch};
 use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
-use crate::raft::{Applied, OfflineLog, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions};
+use crate::raft::{
+    Applied, OfflineLog, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions, SnapshotRule,
+};
 use crate::rotation;
 use crate::servers::{self, ServersService};
 use crate::switchboard::Switchboard;
@@ -66,6 +68,7 @@ pub struct ServerConfig {
     pub used: Vec<Cidr>,
     /// TCP listeners; `None` for unix sockets only.
     pub tcp: Option<Tcp>,
+    pub snapshots: SnapshotRule,
 }
 
 /// How a server is reached from other hosts: TLS 1.3 only.
@@ -160,6 +163,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let peers = Arc::new(Peers::default());
     let mut options = RaftOptions::new(&config.data_dir);
     options.transport = peers.clone();
+    options.snapshots = config.snapshots;
     options.new_server_id = joined.as_ref().map(|joined| joined.id);
     let clock = options.clock.clone();
     let raft = RaftHandle::open(options).await?;

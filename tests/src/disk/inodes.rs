@@ -71,6 +71,12 @@ struct Names {
     kept: BTreeMap<OsString, u64>,
 }
 
+/// Cuts or fills with zeros. In an unoptimised build, `Vec::resize` writes one byte at a time.
+fn set_len(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.extend_from_slice(&vec![0; len - bytes.len()]);
+}
+
 // === impl Content ===
 
 impl Content {
@@ -78,7 +84,7 @@ impl Content {
         let end = offset + data.len();
         let grown_from = self.seen.len();
         if end > grown_from {
-            self.seen.resize(end, 0);
+            set_len(&mut self.seen, end);
         }
         self.seen[offset..end].copy_from_slice(data);
         let first = offset.min(grown_from);
@@ -87,7 +93,7 @@ impl Content {
 
     fn resize(&mut self, len: usize) {
         let first = len.min(self.seen.len());
-        self.seen.resize(len, 0);
+        set_len(&mut self.seen, len);
         self.changed.extend(first / BLOCK..len.div_ceil(BLOCK));
     }
 
@@ -100,7 +106,7 @@ impl Content {
     }
 
     fn sync(&mut self) {
-        self.kept.resize(self.seen.len(), 0);
+        set_len(&mut self.kept, self.seen.len());
         for block in std::mem::take(&mut self.changed) {
             self.keep_block(block);
         }
@@ -110,7 +116,7 @@ impl Content {
         let mut forgotten = 0;
         if self.kept.len() != self.seen.len() {
             match survives() {
-                true => self.kept.resize(self.seen.len(), 0),
+                true => set_len(&mut self.kept, self.seen.len()),
                 false => forgotten += 1,
             }
         }
@@ -282,7 +288,7 @@ impl Inodes {
     /// Forgets the blocks of a file that were not synced. Its length stays.
     pub fn fail_sync(&mut self, inode: u64) {
         if let Ok(content) = self.file_mut(inode) {
-            content.kept.resize(content.seen.len(), 0);
+            set_len(&mut content.kept, content.seen.len());
             content.cut(&mut || false);
         }
     }

@@ -77,8 +77,8 @@ impl Node {
             (columns.get(3) == Some(&ESTABLISHED)).then(|| columns[2].to_owned())
         });
         let open: Vec<String> = open.collect();
-        let door = |at: usize| format!("{}:{AGENTS_PORT:04X}", hexadecimal(&Lab::address(at)));
-        (0..9).filter(|at| open.contains(&door(*at))).collect()
+        let api = |at: usize| format!("{}:{AGENTS_PORT:04X}", hexadecimal(&Lab::address(at)));
+        (0..9).filter(|at| open.contains(&api(*at))).collect()
     }
 
     /// What its agent has written.

@@ -52,7 +52,7 @@ async fn who_did_what_is_kept_with_where_it_came_from() {
     let vera = site.operator("vera", "viewer", "").await;
     let thief = site.node("00000000000000e5").await;
     let token = site.token_file("token", &site.agent_token(1).await);
-    let guest = site.run_agent("node", site.door(&token));
+    let guest = site.run_agent("node", site.api(&token));
     until("the node is ready", async || site.snapshot().await.nodes.iter().any(|n| n.state == "ready").then_some(()))
         .await;
 

@@ -166,7 +166,7 @@ fn mixed(trust: &StoredIdentity, shown: &StoredIdentity) -> StoredIdentity {
 async fn a_node_whose_certificate_expired_while_it_was_off_comes_back_by_a_fresh_token() {
     let site = Site::new(Duration::from_secs(2)).await;
     let token = site.token_file("token", &site.agent_token(1).await);
-    let guest = site.run_agent("node", site.door(&token));
+    let guest = site.run_agent("node", site.api(&token));
     until("the node is ready", async || site.snapshot().await.nodes.iter().any(|n| n.state == "ready").then_some(()))
         .await;
     guest.stop().await.expect("ends in order");
@@ -177,7 +177,7 @@ async fn a_node_whose_certificate_expired_while_it_was_off_comes_back_by_a_fresh
     says(&words(renew(&kept, &remote).await), &["expired", "join again with a fresh token"]);
 
     // The same line with the token it joined by: it runs, and is not let in.
-    let guest = site.run_agent("node", site.door(&token));
+    let guest = site.run_agent("node", site.api(&token));
     // A fresh one in the same file is taken up without a restart.
     let fresh = site.agent_token(1).await;
     site.token_file("token", &fresh);
@@ -206,10 +206,10 @@ async fn an_agent_that_is_refused_ends_and_says_why() {
     let used = site.agent_token(1).await;
     site.join(&used, &key(), NODE).await.expect("joins");
     let file = site.token_file("token", &used);
-    let ended = site.run_agent("late", site.door(&file)).ended().await.expect_err("it is refused");
+    let ended = site.run_agent("late", site.api(&file)).ended().await.expect_err("it is refused");
     assert!(matches!(ended, AgentError::Identity(_)), "{ended:?}");
     says(&ended.to_string(), &["cannot join", "was used 1 of 1 times"]);
-    let missing = site.run_agent("none", site.door(&site.dir.path().join("nowhere"))).ended().await;
+    let missing = site.run_agent("none", site.api(&site.dir.path().join("nowhere"))).ended().await;
     says(&missing.expect_err("there is no token").to_string(), &["the join token in", "cannot be read"]);
     site.shutdown().await;
 }

@@ -12,7 +12,10 @@ use tests::site::{PATIENCE, snapshot, until};
 use tests::writer::{Writer, lost, release_of};
 
 async fn three() -> (Lab, Writer) {
-    let lab = Lab::on_disks(3).await;
+    with_writer(Lab::on_disks(3).await).await
+}
+
+async fn with_writer(lab: Lab) -> (Lab, Writer) {
     let writer = Writer::start("shop", (0..3).map(|at| lab.control(at)).collect());
     writer.more(5).await;
     (lab, writer)
@@ -221,13 +224,13 @@ fn rot(lab: &Lab, at: usize, of: &[(u64, PathBuf)]) {
 
 /// Writes until the logs of these begin behind this entry, and one that lacks it needs a snapshot, whoever leads.
 async fn outrun(lab: &Lab, last: u64, of: &[usize]) {
-    let doors: Vec<_> = of.iter().map(|at| lab.control(*at)).collect();
-    let small = Writer::start("small", doors.clone());
+    let apis: Vec<_> = of.iter().map(|at| lab.control(*at)).collect();
+    let small = Writer::start("small", apis.clone());
     for _ in 0..KEPT / 100 {
         small.more(100).await;
     }
     small.stop().await;
-    let large = Writer::of(LARGE, "large", doors);
+    let large = Writer::of(LARGE, "large", apis);
     let is_cut = || {
         of.iter().all(|at| match snapshots(lab, *at).as_slice() {
             [(older, _), (newest, _)] => *older > last && *newest > last + KEPT,
@@ -242,12 +245,14 @@ async fn outrun(lab: &Lab, last: u64, of: &[usize]) {
 
 /// Entries that a server keeps behind its newest snapshot.
 const KEPT: u64 = 1_000;
-/// Bytes of every other write: a snapshot is taken after 64 MiB of them.
+/// Bytes of every other write.
 const LARGE: usize = 480_000;
+/// A snapshot is taken after 8 MiB instead of 64 MiB, which is still more than all the small writes together.
+const EARLY_SNAPSHOTS: (&str, &str) = ("WHERRY_SNAPSHOT_AFTER_BYTES", "8388608");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_that_rots_is_neither_sent_nor_begun_with() {
-    let (mut lab, writer) = three().await;
+    let (mut lab, writer) = with_writer(Lab::on_disks_with(3, &[EARLY_SNAPSHOTS]).await).await;
     let acknowledged = writer.stop().await;
     let leader = lab.leader(&[0, 1, 2]).await;
     let (late, others) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);

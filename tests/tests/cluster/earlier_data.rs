@@ -51,6 +51,7 @@ async fn a_server_opens_what_earlier_ones_wrote() {
             dev: true,
             range: None,
             used: Vec::new(),
+            snapshots: Default::default(),
             tcp: None,
         };
         let server = start(config.clone()).await.unwrap_or_else(|e| panic!("{}: {e}", archive.display()));

@@ -122,7 +122,7 @@ async fn a_lost_node_does_not_hide_the_others() {
     let site = Site::new(LONG).await;
     let first = site.run_agent("first", ServerAddress::Unix(site.dir.path().join("agents.sock")));
     let token = site.token_file("token", &site.agent_token(1).await);
-    let second = site.run_agent("second", site.door(&token));
+    let second = site.run_agent("second", site.api(&token));
     until("both are ready", async || {
         (site.snapshot().await.nodes.iter().filter(|n| n.state == "ready").count() == 2).then_some(())
     })

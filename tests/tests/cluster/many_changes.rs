@@ -26,9 +26,9 @@ struct Stream {
 }
 
 impl Stream {
-    async fn open(mut door: ControlClient<Channel>) -> Result<Stream, Status> {
+    async fn open(mut api: ControlClient<Channel>) -> Result<Stream, Status> {
         let (changes, sent) = mpsc::channel(256);
-        let answers = door.make_changes(ReceiverStream::new(sent)).await?.into_inner();
+        let answers = api.make_changes(ReceiverStream::new(sent)).await?.into_inner();
         Ok(Stream { client: client_id(), sequence: 0, changes, answers })
     }
 
@@ -135,11 +135,11 @@ async fn each_is_judged_and_in_the_audit_by_itself() {
     let site = Site::new(LONG).await;
     let dan = site.operator("dan", "deployer", "shop").await;
     let vera = site.operator("vera", "viewer", "").await;
-    let door = |kept| ControlClient::new(channel_as(kept, site.operators()));
-    let refused = Stream::open(door(&vera)).await.err().expect("a viewer changes nothing");
+    let api = |kept| ControlClient::new(channel_as(kept, site.operators()));
+    let refused = Stream::open(api(&vera)).await.err().expect("a viewer changes nothing");
     assert_eq!(refused.code(), Code::PermissionDenied);
 
-    let mut stream = Stream::open(door(&dan)).await.expect("opens");
+    let mut stream = Stream::open(api(&dan)).await.expect("opens");
     stream.apply("shop").await;
     stream.apply("blog").await;
     stream.label("00000000000000a1", "disk", "ssd").await;

@@ -70,8 +70,8 @@ async fn a_lost_host_is_taken_out_and_told_so_when_it_comes_back() {
     let site = Site::new(LONG).await;
     let (address, cut) = wire(site.ports[1]).await;
     let token = site.token_file("token", &site.agent_token(1).await);
-    let door = ServerAddress::Join(Join { servers: vec![address], token_file: Some(token.clone()) });
-    let second = site.run_agent("second", door);
+    let api = ServerAddress::Join(Join { servers: vec![address], token_file: Some(token.clone()) });
+    let second = site.run_agent("second", api);
     let lost = until_node(&site, "second", "ready").await.info.expect("it says who it is").id;
     let apply = v1::ApplyProjectRequest { request: request(), project: Some(shop(Vec::new())), ..Default::default() };
     site.control().apply_project(apply).await.expect("is applied");
@@ -107,12 +107,12 @@ async fn a_lost_host_is_taken_out_and_told_so_when_it_comes_back() {
 
     // It comes back with all that it had.
     assert_eq!(running(&engine), 1);
-    let back = site.run_agent_on(engine.clone(), "second", site.door(&token));
+    let back = site.run_agent_on(engine.clone(), "second", site.api(&token));
     until("it stops what it ran", async || (running(&engine) == 0).then_some(())).await;
     assert!(node(&site, "second").await.is_none(), "it is not let in");
     back.stop().await.expect("ends in order");
     site.token_file("token", &site.agent_token(1).await);
-    let again = site.run_agent_on(engine, "second", site.door(&token));
+    let again = site.run_agent_on(engine, "second", site.api(&token));
     let id = until_node(&site, "second", "ready").await.info.expect("it says who it is").id;
     assert_eq!(id, lost, "a fresh token lets it in under its name");
     again.stop().await.expect("ends in order");

@@ -244,7 +244,7 @@ async fn certificates_are_replaced_and_no_call_fails() {
     let (life, length) = wanted();
     let site = Site::new(life).await;
     let token = site.token_file("token", &site.agent_token(1).await);
-    let guest = site.run_agent("node", site.door(&token));
+    let guest = site.run_agent("node", site.api(&token));
     until("the node is ready", async || site.snapshot().await.nodes.iter().any(|n| n.state == "ready").then_some(()))
         .await;
     let client = settled(&site).await;

@@ -77,6 +77,7 @@ impl Screen {
             dev: true,
             range: Some(format!("127.{number}.0.0/16").parse().expect("a range")),
             used: Vec::new(),
+            snapshots: Default::default(),
             tcp: None,
         };
         let server = orchestrator::server::start(config).await.expect("the server starts");

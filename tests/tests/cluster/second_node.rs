@@ -47,7 +47,7 @@ async fn a_second_host_joins_by_a_token_and_runs_containers() {
     assert_eq!(token.lines().count(), 1, "only the token is on stdout: {token}");
     assert!(notes.contains(&format!("cluster join {}", site.agents())), "{notes}");
     let file = site.token_file("token", token.trim());
-    let second = site.run_agent("second", site.door(&file));
+    let second = site.run_agent("second", site.api(&file));
     until("both nodes are ready", async || (ready(&site.snapshot().await) == 2).then_some(())).await;
     let (exit, table, _) = ctl(site.dir.path(), "get nodes -o json").await;
     assert_eq!((exit, table.matches("\"state\": \"ready\"").count()), (0, 2), "{table}");
@@ -66,7 +66,7 @@ async fn a_second_host_joins_by_a_token_and_runs_containers() {
     // The same line again, without its token: an identity is kept, join flags do not matter any more.
     second.stop().await.expect("ends in order");
     std::fs::remove_file(&file).expect("removes");
-    let again = site.run_agent("second", site.door(&file));
+    let again = site.run_agent("second", site.api(&file));
     until("it is back", async || {
         let snapshot = site.snapshot().await;
         let sessions = snapshot.events.iter().filter(|e| e.kind == "node-registered").count();

@@ -33,6 +33,7 @@ fn config(dir: &Path) -> ServerConfig {
         dev: true,
         range: None,
         used: Vec::new(),
+        snapshots: Default::default(),
         tcp: None,
     }
 }

@@ -120,14 +120,14 @@ fn a_service_manager_hears_of_a_server() {
 #[test]
 fn a_service_manager_hears_of_an_agent_that_has_neither_server_nor_engine() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (data, door) = (dir.path().join("data"), dir.path().join("agents.sock"));
+    let (data, api) = (dir.path().join("data"), dir.path().join("agents.sock"));
     let engine = format!("unix://{}", dir.path().join("docker.sock").display());
     let words: [&OsStr; 7] = [
         "agent".as_ref(),
         "--data-dir".as_ref(),
         data.as_ref(),
         "--server-socket".as_ref(),
-        door.as_ref(),
+        api.as_ref(),
         "--docker".as_ref(),
         engine.as_ref(),
     ];
