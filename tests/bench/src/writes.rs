@@ -46,7 +46,7 @@ pub fn run(report: &mut Report, dir: &Path) -> anyhow::Result<()> {
 }
 
 async fn in_turns(report: &Report, lab: &Lab, etcd: &Etcd) -> anyhow::Result<()> {
-    let doors = crowd::doors(lab);
+    let doors = crowd::apis(lab);
     let door = |n: usize| doors[n % doors.len()].clone();
     let mut ours = crowd::streams(lab, &doors, CLIENTS).await?;
     let mut applied: Vec<Projects> = (0..CLIENTS).map(|n| Projects::new(door(n), n)).collect();
