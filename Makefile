@@ -17,10 +17,10 @@ images: ## build the images of the examples
 dist: ## one static program with units, installer and checksum, in dist/
 	@packaging/dist
 
-test: ## every test, with what they need set up first; skipping fails
+test: ## every test, with what they need set up first; skipping fails; needs root
 	@packaging/test
 
-check: lint ## the linters, and every test that needs no Docker
+check: lint ## the linters, and every test that needs no Docker; needs root
 	@packaging/test --profile check
 
 lint: ## format and lints, as strict as CI
