@@ -22,11 +22,10 @@ use crate::runtime::{ContainerRuntime, Identity, LogQuery};
 const LAST_LINES: u64 = 10;
 /// Characters kept per log line.
 const LAST_LINE_MAX: usize = 300;
-/// Tolerance for matching log lines to one run. Docker records the start time late, so the lines of a short-lived
-/// process can predate it. A restart takes longer than this.
+/// Tolerance for matching log lines to the end of a run: Docker dates a line when it reads it. A restart takes longer.
 const DATED_WITHIN_MS: u64 = 100;
-/// Timeout for reading a failed container's last log lines.
-const LAST_LOG_WITHIN: Duration = Duration::from_secs(2);
+/// Timeout for reading a failed container's last log lines. The container is not removed meanwhile.
+const LAST_LOG_WITHIN: Duration = Duration::from_secs(10);
 
 impl Worker {
     pub(super) fn act(&mut self, set: &Arc<AssignmentSet>, action: Action) {
@@ -153,7 +152,9 @@ impl Worker {
         }
         let (runtime, events) = (Arc::clone(&self.parts.runtime), self.events.clone());
         let (incarnation, container) = (status.incarnation, status.container_id.clone());
-        let (since, until) = (status.started_at, status.finished_at);
+        // Not the start time: a busy Docker records it long after the process has written its first lines.
+        let since = self.memory.task(task).and_then(|memory| memory.previous_end);
+        let until = status.finished_at;
         let (reading, read_to_the_end) = oneshot::channel();
         self.logs_read.insert(task, read_to_the_end);
         tokio::spawn(async move {
@@ -215,14 +216,14 @@ fn identity(set: &AssignmentSet) -> Identity {
     Identity { cluster: set.cluster, epoch: set.epoch, node: set.node }
 }
 
-/// The last log lines of one run. A container's log spans restarts, and the next run may have begun.
+/// The last log lines of the run between two exits. A container's log spans restarts, and the next run may have begun.
 async fn last_lines(
     runtime: &dyn ContainerRuntime,
     container: &str,
     since: Option<Wall>,
     until: Option<Wall>,
 ) -> Vec<String> {
-    let since = since.map(|at| Wall(at.0.saturating_sub(DATED_WITHIN_MS)));
+    let since = since.map(|at| Wall(at.0 + 1));
     let until = until.map(|at| Wall(at.0 + DATED_WITHIN_MS));
     let query = LogQuery { follow: false, tail: Some(2 * LAST_LINES), since };
     let Ok(mut chunks) = runtime.logs(container, &query).await else { return Vec::new() };

@@ -28,6 +28,8 @@ pub const PATIENCE_CRASH_MS: u64 = 15_000;
 pub const PATIENCE_NODES_MS: u64 = 10_000;
 /// How long to wait for a failed container's last log lines.
 pub const LAST_WORDS_MS: u64 = 1_500;
+/// The same while that container is being removed, which its agent does only after it has read them.
+const LAST_WORDS_STOPPING_MS: u64 = 15_000;
 /// Consecutive failures that count as a crash loop.
 pub const CRASHES: u32 = 3;
 
@@ -121,7 +123,10 @@ impl Judge {
             // The failed container's log arrives shortly after its exit, so wait for it.
             Some(Verdict::RolledBack(taken)) if taken.trouble.log.is_empty() => {
                 let since = *self.taken_since.get_or_insert(now_ms);
-                let told = now_ms.saturating_sub(since) >= LAST_WORDS_MS;
+                let mut tasks = self.goal.services.keys().flat_map(|name| self.tasks(snapshot, name));
+                let is_stopping = tasks.any(|task| task.state() == Some(TaskState::Stopping));
+                let within_ms = if is_stopping { LAST_WORDS_STOPPING_MS } else { LAST_WORDS_MS };
+                let told = now_ms.saturating_sub(since) >= within_ms;
                 return if told { Verdict::RolledBack(taken) } else { Verdict::Wait };
             }
             Some(verdict) => return verdict,

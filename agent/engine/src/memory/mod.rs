@@ -79,6 +79,9 @@ pub struct TaskMemory {
     /// When this agent last issued a start: a lower bound for `started` that wall clock jumps cannot affect.
     #[serde(skip)]
     pub begun: Option<Time>,
+    /// When the run before this incarnation ended: older log lines are not this one's.
+    #[serde(skip)]
+    pub previous_end: Option<Wall>,
     /// The step in flight.
     #[serde(skip)]
     pub busy: Option<Step>,
@@ -328,6 +331,7 @@ impl TaskMemory {
     /// Starts the next incarnation in `phase`. The previous failure's message and log stay visible until it runs.
     fn begin_incarnation(&mut self, phase: Phase) {
         let gap = std::mem::take(&mut self.gap);
+        self.previous_end = self.status.finished_at.or(self.previous_end);
         self.history = History::default();
         self.started = None;
         self.finished = false;
