@@ -10,7 +10,7 @@ use agent_dataplane::network::plan::{Interface, LocalTask, NetworkPlan};
 use agent_dataplane::publish::publish;
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::endpoint::EndpointTable;
-use proto::id::TaskId;
+use proto::id::{NodeId, TaskId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -32,19 +32,24 @@ pub async fn run(
     plans: watch::Sender<Option<Arc<NetworkPlan>>>,
 ) {
     let mut updates = Updates::default();
+    let mut table = Arc::clone(&tables.borrow());
     // Tasks from before this agent started have had their time.
     updates.warm_at.extend(accepted.borrow().iter().flat_map(|set| set.tasks.keys()).map(|id| (*id, Instant::now())));
     loop {
         let (set, now) = (accepted.borrow_and_update().clone(), Instant::now());
         if let Some(set) = set {
             let view = views.borrow_and_update().clone();
+            let newest = Arc::clone(&tables.borrow_and_update());
+            if !counts_as_lost(&newest, set.node) {
+                table = newest;
+            }
             let (changing, paused) = updates.changing_and_paused(&set, &view, now);
             let plan = NetworkPlan {
                 cluster: set.cluster,
                 node: set.node,
                 network: set.network,
                 bridge: view.bridge,
-                table: Arc::clone(&tables.borrow_and_update()),
+                table: Arc::clone(&table),
                 own: view.own,
                 forwards: set.forwards.clone(),
                 tasks: local_tasks(&set),
@@ -66,6 +71,12 @@ pub async fn run(
             else => return,
         }
     }
+}
+
+/// A node that was only slow reads such a table just before the one in which it is back. The table does not say which
+/// of the node's own tasks are ready, so following it would send clients to tasks that do not listen.
+fn counts_as_lost(table: &EndpointTable, node: NodeId) -> bool {
+    table.nodes.iter().any(|known| known.id == node && !known.up)
 }
 
 fn local_tasks(set: &AssignmentSet) -> BTreeMap<TaskId, LocalTask> {

@@ -277,7 +277,10 @@ fn the_stack_answers_as_under_docker_compose_and_loses_no_row() {
     let ctl = Ctl { dev, file, port: port.to_string(), project };
     let (answers, unanswered) = live(&ctl, port);
     assert_eq!(answers, expected, "as under docker-compose");
-    assert_eq!(unanswered, [] as [String; 0], "nothing fails while web is updated");
+    if let [first, ..] = &unanswered[..] {
+        let events = ctl.dev.ctl(&["events"]).out;
+        panic!("{} requests failed while web was updated, the first with {first}\n{events}", unanswered.len());
+    }
     let Ctl { mut dev, project, .. } = ctl;
     dev.down();
     drop(project);

@@ -1,9 +1,9 @@
 //! Names, service addresses and published ports go on while the agent is killed, stopped and upgraded.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
+use rustix::process::{Signal, kill_process};
 use tests::docker::dev::{gone, project};
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
@@ -69,4 +69,29 @@ fn nothing_is_lost_while_the_agent_is_killed_stopped_and_upgraded() {
     host.net.sh(&format!("{} dataplane --data-dir {} >/dev/null 2>&1 &", host.program.display(), host.path("agent")));
     until_true("the port is back", || outside.connect((HOST, 8000)).is_ok() && !outside.is_cut_from((HOST, 8000)));
     round();
+}
+
+/// On a starved host the lease expires although all containers run. The agent then reads that its own node is lost.
+#[test]
+fn nothing_is_lost_when_the_agent_stalls_until_its_node_counts_as_lost() {
+    let host = Host::alone(EngineKind::Containerd);
+    let outside = outside(&host);
+    host.apply(&project("p", &[idle("client", ""), idle("web", "ports: ['8000:7000'] | x-wherry: {on_lost: wait}")]));
+    let (client, _web) = (host.task("p-client-1"), serving(&host, "p-web-1"));
+    let (agent, server) = (host.process("agent"), host.process("orchestrator"));
+    let is_down = || host.get("nodes")[0]["state"] == "down";
+    let signal = |process, signal| kill_process(process, signal).expect("it runs");
+
+    signal(agent, Signal::STOP);
+    until_true("the node is lost", is_down);
+    // With the server stopped, the agent has only the table that lacks its tasks.
+    signal(server, Signal::STOP);
+    signal(agent, Signal::CONT);
+    let end = Instant::now() + Duration::from_secs(2);
+    while Instant::now() < end {
+        assert_eq!(outside.tcp((HOST, 8000)).server, "p-web-1");
+        assert_eq!(resolve(&client, "1.web").len(), 1);
+    }
+    signal(server, Signal::CONT);
+    until_true("the node is back", || !is_down());
 }
