@@ -174,7 +174,9 @@ async fn a_node_whose_certificate_expired_while_it_was_off_comes_back_by_a_fresh
     let kept = StoredIdentity::read(&std::fs::read(&identity).expect("is kept")).expect("an identity");
     until("its certificate expires", async || kept.is_over(now_ms()).then_some(())).await;
     let remote = kept.remote().expect("an identity");
-    says(&words(renew(&kept, &remote).await), &["expired", "join again with a fresh token"]);
+    // The node counts from when it asked, so for the server the certificate lasts a moment longer.
+    let refused = until("the server agrees", async || renew(&kept, &remote).await.err()).await;
+    says(&refused.to_string(), &["expired", "join again with a fresh token"]);
 
     // The same line with the token it joined by: it runs, and is not let in.
     let guest = site.run_agent("node", site.api(&token));
