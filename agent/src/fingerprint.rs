@@ -3,7 +3,7 @@
 //! They do not identify the node; the node id does.
 
 use proto::id::NodeId;
-use proto::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY, FEATURE_PREPARE, NodeInfo};
+use proto::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY, FEATURE_PREPARE, FEATURE_VOLUMES, NodeInfo};
 use proto::overlay::{WIREGUARD_PORT, WireguardInfo, WireguardKey};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -49,7 +49,7 @@ pub fn fingerprint(
 fn features(engine: Option<&EngineInfo>) -> BTreeSet<String> {
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
     features.insert(proto::node::FEATURE_FENCE.to_owned());
-    features.extend([FEATURE_PREPARE, FEATURE_OVERLAY].map(str::to_owned));
+    features.extend([FEATURE_PREPARE, FEATURE_OVERLAY, FEATURE_VOLUMES].map(str::to_owned));
     features
 }
 

@@ -32,10 +32,11 @@ pub async fn teardown_at(data_dir: &std::path::Path, docker: &str) -> Result<(),
     if let Some(set) = ledger.assignments()?.whole() {
         let runtime: Arc<dyn ContainerRuntime> = Arc::new(DockerRuntime::new(docker));
         stop_all(Arc::clone(&runtime), &set, true).await?;
+        runtime.hold_volumes(&Identity::of(&set), &Default::default()).await?;
         // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.
         let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
         agent_dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
-        runtime.remove_network(&marks(&set)).await?;
+        runtime.remove_network(&Identity::of(&set)).await?;
         garbage_collection::clear_nameless(&OwnImages::of(data_dir), &*runtime).await;
     }
     Ok(files::teardown(data_dir)?)
@@ -47,7 +48,7 @@ pub(crate) async fn stop_all(
     set: &AssignmentSet,
     remove: bool,
 ) -> Result<(), RuntimeError> {
-    let mut waiting = runtime.list(&marks(set)).await?;
+    let mut waiting = runtime.list(&Identity::of(set)).await?;
     let mut stopping: Vec<Container> = Vec::new();
     let mut stops = JoinSet::new();
     let mut result = Ok(());
@@ -116,8 +117,4 @@ async fn stop(
     };
     let result = steps.await;
     (id, result)
-}
-
-fn marks(set: &AssignmentSet) -> Identity {
-    Identity { cluster: set.cluster, epoch: set.epoch, node: set.node }
 }

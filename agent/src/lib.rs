@@ -6,6 +6,7 @@ pub mod args;
 pub mod clock;
 mod conditions;
 mod config;
+mod data_watch;
 pub mod dataplane;
 pub mod files;
 pub mod fingerprint;

@@ -159,6 +159,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Gateway(args) => Box::pin(command::gateway::run(session, &args.command)).await,
         Command::Rebalance(args) => command::drain::rebalance(session, args).await,
         Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
+        Command::HandBack(args) => Box::pin(command::take_over::hand_back(session, args)).await,
         Command::Hosts(args) => match &args.command {
             #[cfg(target_os = "linux")]
             ClusterCommand::Init(init) => Box::pin(command::cluster::init(session, init)).await,

@@ -52,6 +52,8 @@ pub const STREAMS: &str = "streams";
 pub const INVENTORY: &str = "inventory";
 /// Feature flag of a session: the endpoint table travels as changes, and nodes confirm that they have loaded it.
 pub const ENDPOINT_CHANGES: &str = "endpoint-changes";
+/// Feature flag of a session: the server takes the node's inventory of volumes.
+pub const VOLUMES: &str = "volumes";
 
 pub fn has_feature(hello: Option<&v1::Hello>, feature: &str) -> bool {
     hello.is_some_and(|hello| hello.features.iter().any(|f| f == feature))

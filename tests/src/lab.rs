@@ -242,7 +242,7 @@ impl Lab {
     pub fn ctl(&self, at: usize, words: &[&str]) -> Said {
         let mut ctl = Command::new(dev::program());
         ctl.args(words).env("WHERRY_SOCKET", self.socket(at)).current_dir(self.dir());
-        dev::run(ctl, self.dir(), words)
+        dev::run(&mut ctl, self.dir(), words)
     }
 
     /// Whether the door of one is open.

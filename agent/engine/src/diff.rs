@@ -51,7 +51,7 @@ pub fn next_deadline(set: &AssignmentSet, observed: &Observed, memory: &Memory, 
         let rename = task.renaming.not_before.filter(|at| *at > now);
         wait.into_iter().chain(task.failures_reset_at()).chain(rename).min()
     });
-    let volumes = memory.volumes.values().filter(|v| !v.removed).map(|v| &v.attempts);
+    let volumes = memory.volumes.values().filter(|v| !v.removed && !v.refused).map(|v| &v.attempts);
     let others = memory.orphans.values().chain(volumes).filter(|a| !a.busy).filter_map(|a| a.not_before);
     tasks.chain(others.filter(|at| *at > now)).min()
 }
@@ -196,10 +196,9 @@ fn volume_removals<'a>(set: &'a AssignmentSet, memory: &'a Memory, now: Time) ->
     set.remove_volumes
         .iter()
         .filter(move |name| {
-            memory
-                .volumes
-                .get(*name)
-                .is_none_or(|v| !v.removed && !v.attempts.busy && v.attempts.not_before.is_none_or(|at| at <= now))
+            memory.volumes.get(*name).is_none_or(|v| {
+                !v.removed && !v.refused && !v.attempts.busy && v.attempts.not_before.is_none_or(|at| at <= now)
+            })
         })
         .map(|name| Action::RemoveVolume { name: name.clone() })
 }

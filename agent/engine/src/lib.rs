@@ -7,6 +7,7 @@
 
 pub mod action;
 pub mod backoff;
+pub mod data;
 pub mod diff;
 pub mod endpoints;
 pub mod health;
@@ -28,4 +29,4 @@ pub use diff::{diff, next_deadline, orphans};
 pub use endpoints::own_endpoints;
 pub use memory::{Memory, TaskMemory};
 pub use observed::{Container, ContainerState, Observed};
-pub use settle::{Outcome, StepFailure};
+pub use settle::{Outcome, Removal, StepFailure};

@@ -31,6 +31,8 @@ pub struct Container {
     pub spec_hash: String,
     /// Both named and anonymous volumes.
     pub volumes: VolumesByPath,
+    /// Set if it is somebody's copy of our container, with the same labels, that differs from it: says how.
+    pub drift: Option<&'static str>,
     pub state: ContainerState,
 }
 
@@ -63,13 +65,18 @@ pub struct Exit {
     pub error: String,
     /// Exited with 0 without being asked to stop. False if unknown.
     pub by_itself: bool,
+    /// Somebody asked Docker to stop or kill it, while Docker itself kept running. False if unknown.
+    pub on_request: bool,
 }
 
 impl ContainerState {
-    /// Sets `Exit::by_itself`, if it has exited.
-    pub fn ended(self, by_itself: bool) -> ContainerState {
+    /// Says whether somebody asked for the exit, if it has exited. `None`: nothing tells.
+    pub fn ended(self, on_request: Option<bool>) -> ContainerState {
         match self {
-            ContainerState::Exited(exit) => ContainerState::Exited(Exit { by_itself, ..exit }),
+            ContainerState::Exited(exit) => {
+                let by_itself = exit.code == Some(0) && on_request == Some(false);
+                ContainerState::Exited(Exit { by_itself, on_request: on_request == Some(true), ..exit })
+            }
             other => other,
         }
     }
@@ -139,6 +146,7 @@ fn matches(assignment: &Assignment, container: &Container) -> bool {
     container.task == assignment.task
         && container.spec_hash == assignment.spec_hash
         && container.generation == assignment.generation
+        && container.drift.is_none()
 }
 
 /// The container that matches the current assignment, preferring a running one.

@@ -47,6 +47,16 @@ pub enum StepFailure {
     Refused(String),
 }
 
+/// How the removal of a volume ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    Done,
+    /// A container mounts it. Trying again could delete it long after the operator has asked.
+    Refused,
+    /// Docker did not answer, or failed.
+    Failed,
+}
+
 impl Memory {
     /// Records the outcome of the task's step in flight.
     pub fn settle(&mut self, id: TaskId, outcome: Outcome, now: Time, wall: Wall) {
@@ -76,14 +86,18 @@ impl Memory {
     }
 
     /// Records the outcome of a volume removal.
-    pub fn settle_volume(&mut self, name: &str, done: bool, now: Time) {
+    pub fn settle_volume(&mut self, name: &str, removal: Removal, now: Time) {
         let volume = self.volumes.entry(name.to_owned()).or_default();
-        if done {
-            volume.removed = true;
-            volume.attempts = Default::default();
-        } else {
-            volume.attempts.failed(now);
+        (volume.removed, volume.refused) = (removal == Removal::Done, removal == Removal::Refused);
+        match removal {
+            Removal::Done | Removal::Refused => volume.attempts = Default::default(),
+            Removal::Failed => volume.attempts.failed(now),
         }
+    }
+
+    /// Names of the volumes that Docker has refused to remove.
+    pub fn kept_volumes(&self) -> Vec<String> {
+        self.volumes.iter().filter(|(_, v)| v.refused).map(|(name, _)| name.clone()).collect()
     }
 
     /// Names of the volumes removed on request.
@@ -112,7 +126,9 @@ impl TaskMemory {
         });
     }
 
-    fn prepared(&mut self, container: String, image_check: ImageCheck, warnings: Vec<String>) {
+    fn prepared(&mut self, container: String, image_check: ImageCheck, mut warnings: Vec<String>) {
+        let replaced = |drift| format!("{} that {drift}; it was replaced", proto_model::cause::DRIFTED);
+        warnings.splice(..0, self.drift.take().map(replaced));
         self.image_check = Some(image_check);
         self.attempts = Default::default();
         self.change(|status| {

@@ -71,7 +71,12 @@ fn next_running(
     let current = current(assignment, observed);
     let keep = current.map(|c| c.id.as_str());
     if let Some(other) = observed.of_task(assignment.task).find(|c| Some(c.id.as_str()) != keep) {
-        return NextStep::Do(stop_or_remove(other, assignment.container.stop_grace_ms));
+        // A second writer gets no time to finish: each moment beside the first may corrupt the data.
+        let is_second_writer = memory.writes_data(assignment) && current.is_some_and(|c| c.state.needs_stop());
+        return NextStep::Do(stop_or_remove(
+            other,
+            if is_second_writer { 0 } else { assignment.container.stop_grace_ms },
+        ));
     }
     match current {
         None => next_without_container(memory, blocked, create_options, now),

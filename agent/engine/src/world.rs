@@ -71,6 +71,7 @@ pub fn assignment(task: u64, service: &str, slot: u32, image: &str) -> Assignmen
         ready_within_ms: 120_000,
         fenced: false,
         depends_on: Default::default(),
+        data_checks: Vec::new(),
     }
 }
 
@@ -90,6 +91,8 @@ pub fn empty_set() -> AssignmentSet {
         forwards: Vec::new(),
         verdicts: BTreeMap::new(),
         remove_volumes: Vec::new(),
+        asked_data: Default::default(),
+        hold_volumes: Default::default(),
     }
 }
 
@@ -170,6 +173,7 @@ impl World {
             spec_hash: made_for.spec_hash.clone(),
             volumes: self.volumes.get(&made_for.container.image).cloned().unwrap_or_default(),
             state,
+            drift: None,
         };
         self.engine.insert(id.into(), container);
     }

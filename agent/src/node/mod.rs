@@ -8,6 +8,7 @@
 //!            session -- assignments, endpoints ----------> network <=> data plane
 //!            session -- stream requests -----------------> streams <=> containers
 //!            session <- conditions <---------------------- worker, network, host checks
+//!            session <- inventory ------------------------ data watch <=> Docker
 //! ```
 //! Assignments and endpoints start from the ledger, so everything that can work without a server does. On `stop` the
 //! containers keep running. A task that ends by itself stops the agent with an error.
@@ -118,6 +119,8 @@ async fn run_with(
     let conditions = node.start_conditions(&network, &mut tasks);
     let (history, streams) = node.start_streams(&config, &mut tasks);
     node.start_image_collection(&config, &mut tasks);
+    let (inventory_tx, inventory) = watch::channel(None);
+    tasks.spawn("data watch", crate::data_watch::run(Arc::clone(&node.runtime), node.sets.clone(), inventory_tx));
     let session = Session {
         link: node.link.clone(),
         node: id,
@@ -131,6 +134,7 @@ async fn run_with(
         endpoints: endpoints_tx,
         reporter: reporter.clone(),
         conditions,
+        inventory,
         view: node.views.clone(),
         logs: LogStreams::new(Arc::clone(&node.runtime), node.link.clone()),
         streams,

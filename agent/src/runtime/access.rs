@@ -59,6 +59,18 @@ pub trait ContainerAccess: Send + Sync {
         create: Option<&std::collections::BTreeMap<String, String>>,
     ) -> Result<std::path::PathBuf, RuntimeError>;
 
+    /// Where the files of a plain local volume are, whether a container runs with it or not.
+    async fn plain_volume_dir(&self, name: &str) -> Result<Option<std::path::PathBuf>, RuntimeError>;
+    /// Renames the containers of a Docker Compose project, switches their restart policy off, and stops them,
+    /// dependants first. May be repeated.
+    async fn retire_compose(
+        &self,
+        project: &str,
+        depends_on: &std::collections::BTreeMap<String, Vec<String>>,
+    ) -> Result<(), RuntimeError>;
+    /// Undoes `retire_compose`, also if that was interrupted.
+    async fn restore_compose(&self, project: &str) -> Result<(), RuntimeError>;
+
     async fn read_archive(&self, container: &str, path: &str) -> Result<ByteStream, RuntimeError>;
     /// Never replaces a directory by a file, or a file by a directory.
     async fn write_archive(&self, container: &str, directory: &str, tar: ByteStream) -> Result<(), RuntimeError>;

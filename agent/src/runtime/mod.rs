@@ -15,6 +15,7 @@ use futures_util::stream::BoxStream;
 use proto::assignment::{Assignment, NodeNetwork};
 use proto::cause::NOT_PULLED;
 use proto::id::{ClusterId, NodeId, TaskId};
+use proto::inventory::Inventory;
 use proto::label::LabelsByName;
 use proto::needs::Lack;
 use proto::revision::{Epoch, Wall};
@@ -33,6 +34,10 @@ pub struct Identity {
 }
 
 impl Identity {
+    pub fn of(set: &proto::assignment::AssignmentSet) -> Identity {
+        Identity { cluster: set.cluster, epoch: set.epoch, node: set.node }
+    }
+
     /// Name of the node's network in Docker.
     pub fn network_name(&self) -> String {
         format!("wherry-{}", self.cluster.short())
@@ -69,6 +74,25 @@ pub struct CreateRequest {
     pub volumes: BTreeMap<String, String>,
     /// For `network_mode: service:NAME`, the container whose network namespace is joined.
     pub network_container: Option<String>,
+    /// Docker's id of the image, by which a copy of the container with another image is recognised. May be empty.
+    pub image_id: String,
+}
+
+/// What an inventory covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Only the names that are asked for, and the containers that run. Quick, however many volumes the host has.
+    Asked,
+    All,
+}
+
+/// A Docker event after which the inventory may differ.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DataHint {
+    /// It is about a volume, or a container that is not a task.
+    Any,
+    /// A task has started or ended, and may have changed its host paths.
+    Task,
 }
 
 /// One line or part of a container's output.
@@ -265,6 +289,23 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     /// All named volumes, with their labels only if they were made for this cluster.
     async fn named_volumes(&self, _: ClusterId) -> Result<LabelsByName, RuntimeError> {
         Ok(LabelsByName::new())
+    }
+    /// The volumes and host paths that the node has now.
+    async fn inventory(
+        &self,
+        identity: &Identity,
+        asked: &BTreeSet<String>,
+        scope: Scope,
+    ) -> Result<Inventory, RuntimeError>;
+    /// The stream ends on disconnect.
+    async fn data_hints(&self) -> Result<BoxStream<'static, DataHint>, RuntimeError>;
+    /// Protects exactly these volumes, as far as they exist, from `docker volume prune`.
+    async fn hold_volumes(&self, _: &Identity, _names: &BTreeSet<String>) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+    /// Removes what the restores and moves of earlier agent processes have left half unpacked.
+    async fn clear_unfinished_copies(&self, _: &Identity, _before: Wall) -> Result<(), RuntimeError> {
+        Ok(())
     }
     /// Removes a named volume. An absent volume is Ok; one in use is `Conflict`.
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError>;

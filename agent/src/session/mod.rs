@@ -13,6 +13,7 @@ use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::endpoint::{Deregistrations, EndpointChanges, EndpointTable};
 use proto::hello::{ENDPOINT_CHANGES, HelloProblem, accept, has_feature, hello};
 use proto::id::{NodeId, TaskId};
+use proto::inventory::Inventory;
 use proto::limits::HEARTBEAT_MS;
 use proto::node::NodeConditions;
 use proto::peer::{explain_status, usable_addresses};
@@ -91,6 +92,8 @@ pub struct Session {
     pub deregistrations: watch::Sender<Option<Deregistrations>>,
     pub reporter: Reporter,
     pub conditions: watch::Receiver<NodeConditions>,
+    /// `None` until the first scan.
+    pub inventory: watch::Receiver<Option<Arc<Inventory>>>,
     /// The worker's published state.
     pub view: watch::Receiver<View>,
     pub logs: LogStreams,
@@ -146,7 +149,9 @@ impl Session {
         let opened = tokio::time::timeout(self.link.welcome_within(), self.open(&facts, &out, outgoing)).await;
         let opened = opened.unwrap_or_else(|_| Err(SessionError::NoWelcome { address: self.link.address() }));
         match opened {
-            Ok(incoming) => Connection::new(self, intake, out, facts).carry(incoming).await,
+            Ok((incoming, takes_inventory)) => {
+                Connection::new(self, intake, out, facts, takes_inventory).carry(incoming).await
+            }
             Err(held @ SessionError::Held { must_report, .. }) => {
                 if must_report {
                     self.report_inventory().await;
@@ -166,16 +171,16 @@ impl Session {
         (self.view.borrow().engine.clone(), Advertised { address, ..advertised })
     }
 
-    /// Connects and performs the handshake.
+    /// Connects and performs the handshake. Also returns whether the server takes inventories.
     async fn open(
         &mut self,
         facts: &Facts,
         out: &mpsc::Sender<v1::AgentMessage>,
         outgoing: mpsc::Receiver<v1::AgentMessage>,
-    ) -> Result<Streaming<v1::ServerMessage>, SessionError> {
+    ) -> Result<(Streaming<v1::ServerMessage>, bool), SessionError> {
         let known = self.accepted.borrow().as_ref().map(|set| (set.cluster, set.epoch));
         let mut mine = hello(known.map(|k| k.0), known.map_or(Epoch(0), |k| k.1));
-        mine.features.extend([ENDPOINT_CHANGES, proto::hello::INVENTORY].map(str::to_owned));
+        mine.features.extend([ENDPOINT_CHANGES, proto::hello::INVENTORY, proto::hello::VOLUMES].map(str::to_owned));
         let node = fingerprint(self.node, facts.0.as_ref(), &self.labels, &facts.1);
         let wants_join_token = self.wants_token().await;
         let said = v1::AgentHello { hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
@@ -186,10 +191,11 @@ impl Session {
         match incoming.message().await {
             Ok(Some(v1::ServerMessage { message: Some(v1::server_message::Message::Welcome(welcome)) })) => {
                 let keeps_track = has_feature(welcome.hello.as_ref(), ENDPOINT_CHANGES);
+                let takes_inventory = has_feature(welcome.hello.as_ref(), proto::hello::VOLUMES);
                 accept(&mine, &welcome.hello.unwrap_or_default())?;
                 self.deregistrations.send_replace(keeps_track.then(Deregistrations::new));
                 tracing::info!(session = welcome.session, "session begun");
-                Ok(incoming)
+                Ok((incoming, takes_inventory))
             }
             Ok(_) => Err(SessionError::NoWelcome { address: self.link.address() }),
             Err(status) => Err(refused(&status, |cause| SessionError::Ended { cause })),
@@ -230,7 +236,8 @@ impl Session {
 pub fn nothing_of(set: &AssignmentSet) -> AssignmentSet {
     let stop = |task: &Assignment| Assignment { desired: Desired::Stop, drain_ms: 0, drain_max_ms: 0, ..task.clone() };
     let tasks = set.tasks.iter().map(|(id, task)| (*id, stop(task))).collect();
-    AssignmentSet { tasks, forwards: Vec::new(), remove_volumes: Vec::new(), ..set.clone() }
+    let (asked_data, hold_volumes) = Default::default();
+    AssignmentSet { tasks, forwards: Vec::new(), remove_volumes: Vec::new(), asked_data, hold_volumes, ..set.clone() }
 }
 
 /// Converts a gRPC error: `Removed` if its metadata says that the node was removed, else `otherwise`.
@@ -287,6 +294,8 @@ struct Connection<'a> {
     begun: Instant,
     pace: Pace,
     facts_sent: Facts,
+    /// The server has the feature `VOLUMES`. An older one would end the session at an inventory.
+    takes_inventory: bool,
     /// What the next changes apply to. After an error it is `None`, until heartbeats make the server send it whole.
     table: Option<EndpointTable>,
 }
@@ -297,9 +306,20 @@ impl<'a> Connection<'a> {
         intake: &'a Intake,
         out: mpsc::Sender<v1::AgentMessage>,
         facts_sent: Facts,
+        takes_inventory: bool,
     ) -> Connection<'a> {
         let pace = Pace::new(Time(0));
-        Connection { session, intake, out, heartbeats: 0, begun: Instant::now(), pace, facts_sent, table: None }
+        Connection {
+            session,
+            intake,
+            out,
+            heartbeats: 0,
+            begun: Instant::now(),
+            pace,
+            facts_sent,
+            takes_inventory,
+            table: None,
+        }
     }
 
     /// Time since the connection was opened.
@@ -312,6 +332,7 @@ impl<'a> Connection<'a> {
         let mut heartbeat = tokio::time::interval(Duration::from_millis(HEARTBEAT_MS));
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.session.conditions.mark_changed();
+        self.session.inventory.mark_changed();
         self.session.dataplane.mark_changed();
         let reporter = self.session.reporter.clone();
         let link = self.session.link.clone();
@@ -335,6 +356,7 @@ impl<'a> Connection<'a> {
                     Ok(()) => self.conditions().await,
                     Err(_) => return ended("the agent stops".into()),
                 },
+                Ok(()) = self.session.inventory.changed(), if self.takes_inventory => self.inventory().await,
                 Ok(()) = self.session.dataplane.changed() => self.confirm_endpoints().await,
                 () = reporter.filled() => true,
                 () = &mut renewed => return ended("reconnecting with a renewed certificate".into()),
@@ -393,6 +415,11 @@ impl<'a> Connection<'a> {
     async fn conditions(&mut self) -> bool {
         let conditions = v1::NodeConditions::from(&*self.session.conditions.borrow_and_update());
         self.send(v1::agent_message::Message::Conditions(conditions)).await
+    }
+
+    async fn inventory(&mut self) -> bool {
+        let Some(inventory) = self.session.inventory.borrow_and_update().clone() else { return true };
+        self.send(v1::agent_message::Message::Data((&*inventory).into())).await
     }
 
     async fn confirm_endpoints(&self) -> bool {

@@ -111,6 +111,7 @@ async fn begin() -> Test {
         reporter: reporter.clone(),
         conditions: conditions_seen,
         view: view_seen,
+        inventory: watch::channel(None).1,
     };
     let stop = CancellationToken::new();
     tokio::spawn(session.run(stop.clone()));

@@ -4,9 +4,12 @@
 //! the rights. Only containers of assigned tasks can be reached.
 
 mod copy;
+mod measure;
 mod port_forward;
 mod process;
+mod take_over;
 mod volume;
+mod volume_archive;
 
 use agent_dataplane::client::gateway_metrics;
 use proto::assignment::{Assignment, AssignmentSet};
@@ -133,7 +136,14 @@ impl Streams {
             }
             Some(Action::CopyOut(copy)) => outputs.while_open(copy::read(&target()?, &copy, outputs)).await?,
             Some(Action::CopyVolume(copy)) => {
-                outputs.while_open(volume::copy(&*self.runtime, &copy, inputs, outputs)).await?;
+                let node = self.sets.borrow().as_ref().map(|set| set.node).ok_or(StreamError::Closed)?;
+                outputs.while_open(volume::copy(&self.runtime, node, &copy, inputs, outputs)).await?;
+            }
+            Some(Action::TakeOver(action)) => {
+                outputs.while_open(take_over::step(&*self.runtime, action, outputs)).await?
+            }
+            Some(Action::MeasureData(request)) => {
+                outputs.send(Output::DataSizes(measure::sizes(&*self.runtime, request.names).await)).await?;
             }
             Some(Action::PortForward(to)) => {
                 outputs.while_open(port_forward::relay(&target()?, to.port, inputs, outputs)).await?;

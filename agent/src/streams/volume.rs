@@ -1,101 +1,165 @@
 //! A volume as a tar archive, by the host's GNU tar: owners, modes, hard links, holes and attributes are kept.
 //!
-//! An archive is unpacked beside the volume and synced, and then the two directories are exchanged in one step.
+//! # Guarantees
+//! An archive is unpacked into a volume of its own, verified and synced. Only then is the target created, if it is
+//! missing, and exchanged with that in one step. What the target had stays in a new volume, `NAME.previous-TIME`.
+//! An interrupted copy leaves the target as it was, and its own volume is removed now or at the agent's next start.
 
+use bytes::{Buf, Bytes};
+use futures_util::TryStreamExt;
+use proto::id::NodeId;
+use proto::streams::{CHUNK_BYTES, Input, Output};
+use proto::{label, v1};
+use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
+use sha2::{Digest, Sha256};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-
-use futures_util::TryStreamExt;
-use proto::streams::{CHUNK_BYTES, Input, Output};
-use proto::v1;
-use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, Command};
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio_util::io::ReaderStream;
 
-use super::{Inputs, Outputs, StreamError, problem};
-use crate::runtime::ContainerRuntime;
+use super::{Inputs, Outputs, StreamError, problem, volume_archive};
+use crate::runtime::access::ContainerAccess;
+use crate::runtime::{ContainerRuntime, RuntimeError};
 
-/// An archive ends with so many zeros. tar does not miss them if it is cut between two files.
-const END_BYTES: usize = 1024;
 const MESSAGE_MAX_BYTES: u64 = 1024;
+/// Chunks that may wait for the thread that verifies them.
+const CHUNKS_WAITING: usize = 4;
 
-/// A directory beside a volume's, removed when this is dropped.
-struct SpareDir(PathBuf);
+/// The volume that an archive is unpacked into, removed when this is dropped.
+struct Incoming {
+    runtime: Arc<dyn ContainerRuntime>,
+    name: String,
+}
 
-impl Drop for SpareDir {
+impl Drop for Incoming {
     fn drop(&mut self) {
-        let path = std::mem::take(&mut self.0);
-        spawn_blocking(move || std::fs::remove_dir_all(path));
+        let (runtime, name) = (Arc::clone(&self.runtime), std::mem::take(&mut self.name));
+        tokio::spawn(async move { runtime.remove_volume(&name).await });
     }
 }
 
 pub(super) async fn copy(
-    runtime: &dyn ContainerRuntime,
+    runtime: &Arc<dyn ContainerRuntime>,
+    node: NodeId,
     copy: &v1::CopyVolumeAction,
     inputs: &mut Inputs,
     outputs: &Outputs,
 ) -> Result<(), StreamError> {
     let access = runtime.access().ok_or_else(|| problem("this node's volumes are simulated"))?;
     let name = &copy.docker_name;
-    let dir = access.volume_dir(name, copy.write.then_some(&copy.labels)).await?;
-    if !copy.to_node.is_empty() && std::fs::read_dir(&dir)?.next().is_some() {
-        return Err(problem(format!(
-            "the target has data in `{name}` already; remove that copy first: `ctl volume remove`, or `docker volume rm` there"
-        )));
+    let present = access.volume_dir(name, None).await;
+    if !copy.write {
+        let dir = present?;
+        outputs.send(Output::Ready(v1::StreamReady::default())).await?;
+        // The second look fails if a container has started with the volume meanwhile.
+        let hash = pack(&dir, outputs).await?;
+        access.volume_dir(name, None).await?;
+        return outputs.send(Output::Data(volume_archive::end_mark(hash).into())).await;
     }
-    outputs.send(Output::Ready(v1::StreamReady::default())).await?;
+    if !matches!(present, Err(RuntimeError::NotFound { .. })) {
+        present?;
+    }
+    let incoming =
+        Incoming { runtime: Arc::clone(runtime), name: format!("{name}.incoming-{}", proto::peer::now_ms()) };
     let unpacked =
-        if copy.write { Some(unpack(&dir, inputs).await?) } else { pack(&dir, outputs).await.map(|()| None)? };
+        access.volume_dir(&incoming.name, Some(&[(label::INCOMING.into(), node.to_string())].into())).await?;
+    outputs.send(Output::Ready(v1::StreamReady::default())).await?;
+    unpack(&unpacked, inputs).await?;
+    match put_in_place(access, copy, &unpacked).await? {
+        Some(previous) => outputs.send(Output::Data(previous.into())).await,
+        None => Ok(()),
+    }
+}
+
+/// Returns the name of the volume that has the previous content, if there was any.
+async fn put_in_place(
+    access: &dyn ContainerAccess,
+    copy: &v1::CopyVolumeAction,
+    unpacked: &Path,
+) -> Result<Option<String>, StreamError> {
+    let exchange = |a: &Path, b: &Path| renameat_with(CWD, a, CWD, b, RenameFlags::EXCHANGE).map_err(io::Error::from);
+    let is_empty = |dir: &Path| std::fs::read_dir(dir).map(|mut entries| entries.next().is_none());
+    let name = &copy.docker_name;
     // Fails if a container has started with the volume meanwhile.
-    access.volume_dir(name, None).await?;
-    if let Some(spare) = unpacked {
-        renameat_with(CWD, &spare.0, CWD, &dir, RenameFlags::EXCHANGE).map_err(io::Error::from)?;
-        sync(dir).await?;
+    let dir = access.volume_dir(name, Some(&copy.labels)).await?;
+    if is_empty(&dir)? {
+        exchange(unpacked, &dir)?;
+        return Ok(sync(dir).await.map(|()| None)?);
+    }
+    let previous = format!("{name}.previous-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));
+    let mut labels = copy.labels.clone();
+    labels.insert(label::PREVIOUS_OF.to_owned(), name.clone());
+    let kept = access.volume_dir(&previous, Some(&labels)).await?;
+    if !is_empty(&kept)? {
+        return Err(problem(format!("volume `{previous}` exists already; try again")));
+    }
+    // In this order the previous content is never in the volume that gets removed.
+    exchange(unpacked, &kept)?;
+    exchange(&kept, &dir)?;
+    Ok(sync(dir).await.map(|()| Some(previous))?)
+}
+
+/// Sends all but the end mark, and returns the hash for it.
+async fn pack(dir: &Path, outputs: &Outputs) -> Result<Sha256, StreamError> {
+    let mut tar = tar(dir, &["--create", "--sparse", "."])?;
+    let start = io::Cursor::new(volume_archive::start_mark());
+    let mut archive = ReaderStream::with_capacity(
+        AsyncReadExt::chain(start, tar.stdout.take().ok_or(StreamError::Closed)?),
+        CHUNK_BYTES,
+    );
+    let send = async {
+        let mut hash = Sha256::new();
+        while let Some(data) = archive.try_next().await? {
+            hash.update(&data);
+            outputs.send(Output::Data(data)).await?;
+        }
+        Ok(hash)
+    };
+    tokio::try_join!(send, finish(tar)).map(|(hash, ())| hash)
+}
+
+async fn unpack(dir: &Path, inputs: &mut Inputs) -> Result<(), StreamError> {
+    let mut tar = tar(dir, &["--extract", "--same-owner", "--same-permissions"])?;
+    let stdin = tar.stdin.take().ok_or(StreamError::Closed)?;
+    let (chunks, receiver) = mpsc::channel(CHUNKS_WAITING);
+    let verdict = spawn_blocking(|| volume_archive::verify(Chunks { receiver, current: Bytes::new() }));
+    let verified = async { verdict.await.map_err(io::Error::from)?.map_err(problem) };
+    match tokio::try_join!(feed(inputs, stdin, chunks), verified, finish(tar)) {
+        Err(StreamError::Problem(why)) => Err(problem(format!("{why}; the volume is unchanged"))),
+        other => Ok(other.map(|_| sync(dir.to_owned()))?.await?),
+    }
+}
+
+async fn feed(inputs: &mut Inputs, mut stdin: ChildStdin, chunks: mpsc::Sender<Bytes>) -> Result<(), StreamError> {
+    while let Input::Data(data) = inputs.next().await? {
+        // If either has ended, its result tells why.
+        let _ = stdin.write_all(&data).await;
+        let _ = chunks.send(data).await;
     }
     Ok(())
 }
 
-async fn pack(dir: &Path, outputs: &Outputs) -> Result<(), StreamError> {
-    let mut tar = tar(dir, &["--create", "--sparse", "."])?;
-    let mut archive = ReaderStream::with_capacity(tar.stdout.take().ok_or(StreamError::Closed)?, CHUNK_BYTES);
-    let send = async {
-        while let Some(data) = archive.try_next().await? {
-            outputs.send(Output::Data(data)).await?;
+/// The input for a thread that blocks.
+struct Chunks {
+    receiver: mpsc::Receiver<Bytes>,
+    current: Bytes,
+}
+
+impl io::Read for Chunks {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.current.is_empty() {
+            let Some(next) = self.receiver.blocking_recv() else { return Ok(0) };
+            self.current = next;
         }
-        Ok(())
-    };
-    tokio::try_join!(send, finish(tar)).map(drop)
-}
-
-async fn unpack(dir: &Path, inputs: &mut Inputs) -> Result<SpareDir, StreamError> {
-    let spare = SpareDir(dir.with_extension(format!("wherry-{}", proto::peer::now_ms())));
-    std::fs::create_dir(&spare.0)?;
-    let mut tar = tar(&spare.0, &["--extract", "--same-owner", "--same-permissions"])?;
-    let stdin = tar.stdin.take().ok_or(StreamError::Closed)?;
-    let unchanged = |why: &str| problem(format!("{why}; the volume is unchanged"));
-    match tokio::try_join!(feed(inputs, stdin), finish(tar)) {
-        Ok((END_BYTES.., ())) => {}
-        Ok(_) => return Err(unchanged("the archive is incomplete, or is not an uncompressed tar archive")),
-        Err(StreamError::Problem(why)) => return Err(unchanged(&why)),
-        Err(error) => return Err(error),
+        let length = buffer.len().min(self.current.len());
+        self.current.copy_to_slice(&mut buffer[..length]);
+        Ok(length)
     }
-    sync(spare.0.clone()).await?;
-    Ok(spare)
-}
-
-/// Returns the number of zeros at the end of the input.
-async fn feed(inputs: &mut Inputs, mut stdin: ChildStdin) -> Result<usize, StreamError> {
-    let mut zeros = 0;
-    while let Input::Data(data) = inputs.next().await? {
-        let last = data.iter().rev().take_while(|byte| **byte == 0).count();
-        zeros = if last == data.len() { zeros + last } else { last };
-        // If tar has ended, its exit code tells why.
-        let _ = stdin.write_all(&data).await;
-    }
-    Ok(zeros)
 }
 
 fn tar(dir: &Path, words: &[&str]) -> Result<Child, StreamError> {

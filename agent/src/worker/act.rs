@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::steps::StepContext;
 use super::{Event, LIST_EVERY, WRITE_AFTER, Worker};
 use crate::engine::{Action, ContainerState, Step};
-use crate::runtime::{ContainerRuntime, Identity, LogQuery};
+use crate::runtime::{ContainerRuntime, Identity, LogQuery, RuntimeError};
 
 /// Log lines included in the status of a failed container.
 const LAST_LINES: u64 = 10;
@@ -54,8 +54,14 @@ impl Worker {
             }
             Action::RemoveVolume { name } => {
                 let (runtime, events) = (Arc::clone(&self.parts.runtime), self.events.clone());
+                let set = Arc::clone(set);
                 tokio::spawn(async move {
-                    let result = runtime.remove_volume(&name).await;
+                    // Its holder goes first. The set does not list it any more.
+                    let released = runtime.hold_volumes(&Identity::of(&set), &set.hold_volumes).await;
+                    let result = match (runtime.remove_volume(&name).await, released) {
+                        (Err(RuntimeError::Conflict { .. }), Err(error)) => Err(error),
+                        (removed, _) => removed,
+                    };
                     let _ = events.send(Event::VolumeEnded { name, result });
                 });
             }
@@ -66,7 +72,7 @@ impl Worker {
         let cancel = CancellationToken::new();
         let task = assignment.task;
         self.cancels.insert(task, cancel.clone());
-        let identity = identity(set);
+        let identity = Identity::of(set);
         let running = |task| {
             self.observed.of_task(task).find_map(|c| match c.state {
                 ContainerState::Running { pid, .. } => Some((c.id.clone(), pid)),
@@ -76,8 +82,10 @@ impl Worker {
         let network_container = set.network_owner(&assignment).and_then(|owner| running(owner.task)).map(|(id, _)| id);
         let replaced_pid = running(task).filter(|_| set.stops_for_successor(&assignment)).map(|(_, pid)| pid);
         let fence = assignment.fenced.then(|| Fence::of(self.parts.ledger.dir()));
+        let mounted = self.observed.of_task(task).flat_map(|container| container.volumes.clone()).collect();
+        let network = set.network;
         let context =
-            StepContext { identity, network: set.network, assignment, fence, cancel, network_container, replaced_pid };
+            StepContext { identity, network, assignment, fence, cancel, network_container, replaced_pid, mounted };
         let (runner, events) = (self.runner.clone(), self.events.clone());
         tracing::debug!(%task, ?step, "begins");
         let makes = matches!(step, Step::Fetch | Step::Prepare { .. } | Step::Start { .. });
@@ -132,7 +140,7 @@ impl Worker {
         let begun = self.tick;
         let (runtime, events) = (Arc::clone(&self.parts.runtime), self.events.clone());
         tokio::spawn(async move {
-            let list = runtime.list(&identity(&set)).await;
+            let list = runtime.list(&Identity::of(&set)).await;
             let _ = events.send(Event::Listed { begun, list });
         });
     }
@@ -210,10 +218,6 @@ impl Worker {
             let _ = events.send(Event::Written);
         });
     }
-}
-
-fn identity(set: &AssignmentSet) -> Identity {
-    Identity { cluster: set.cluster, epoch: set.epoch, node: set.node }
 }
 
 /// The last log lines of the run between two exits. A container's log spans restarts, and the next run may have begun.

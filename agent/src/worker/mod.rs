@@ -21,6 +21,7 @@ mod watch;
 #[cfg(test)]
 mod tests;
 
+use crate::engine::Removal;
 use agent_dataplane::dns::zone::{OwnEndpoint, OwnView};
 use agent_dataplane::network::connections::Connections;
 use proto::assignment::{AssignmentSet, Desired, NodeNetwork};
@@ -218,7 +219,7 @@ impl Worker {
     /// Switches to the latest assignment set and reconciles.
     fn accept(&mut self) {
         let Some(set) = self.parts.accepted.borrow().clone() else { return };
-        let identity = Identity { cluster: set.cluster, epoch: set.epoch, node: set.node };
+        let identity = Identity::of(&set);
         let wanted = Some((identity, set.network));
         self.wanted.send_if_modified(|now| {
             let changed = *now != wanted;
@@ -259,10 +260,14 @@ impl Worker {
                 self.memory.settle_orphan(&container, done, now);
             }
             Event::VolumeEnded { name, result } => {
-                if let Err(error) = &result {
-                    tracing::warn!(%error, volume = name, "cannot remove a volume; will retry");
-                }
-                self.memory.settle_volume(&name, result.is_ok(), now);
+                let removal = match &result {
+                    Ok(()) => Removal::Done,
+                    Err(RuntimeError::Conflict { .. }) => Removal::Refused,
+                    Err(_) => Removal::Failed,
+                };
+                result.unwrap_or_else(|error| tracing::warn!(%error, volume = name, "cannot remove a volume"));
+                self.memory.settle_volume(&name, removal, now);
+                self.write_soon();
             }
             Event::Sample { task, incarnation, sample } => {
                 if let Some(set) = &self.set {
@@ -428,6 +433,7 @@ impl Worker {
 
                 strangers,
                 removed_volumes: self.memory.removed_volumes(),
+                kept_volumes: self.memory.kept_volumes(),
                 ..NodeConditions::default()
             },
             engine: self.engine.clone(),

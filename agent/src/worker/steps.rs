@@ -2,6 +2,8 @@
 //!
 //! Makes no decisions. Each step runs in its own Tokio task, so a stuck container blocks no other.
 
+use crate::engine::data;
+use crate::runtime::Scope;
 use proto::assignment::{Assignment, NodeNetwork};
 use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
@@ -58,6 +60,8 @@ pub struct StepContext {
     pub network_container: Option<String>,
     /// The task's process, if it stops to make way for its successor.
     pub replaced_pid: Option<i64>,
+    /// The volumes of the container that the task has now.
+    pub mounted: VolumesByPath,
 }
 
 /// How a step ended early.
@@ -157,7 +161,8 @@ impl StepRunner {
             () = context.cancel.cancelled() => return Err(StepError::Cancelled),
         };
         let volumes = slot_volumes(context, &image, volumes);
-        let Created { id, warnings } = self.create(names, context, &placed, &volumes).await?;
+        self.check_data(context, &volumes).await?;
+        let Created { id, warnings } = self.create(names, context, &placed, &volumes, &image).await?;
         let seen = self.look(&id).await;
         drop(permit);
         Ok((Outcome::Prepared { container: id, image_check: image_check(image), warnings }, seen))
@@ -169,6 +174,7 @@ impl StepRunner {
         context: &StepContext,
         placed: &TaskFiles,
         volumes: &VolumesByPath,
+        image: &ImageInfo,
     ) -> Result<Created, StepError> {
         let mut taken = None;
         for name in names {
@@ -181,6 +187,7 @@ impl StepRunner {
                 files: placed.files.clone(),
                 name: name.clone(),
                 volumes: volumes.clone(),
+                image_id: image.id.clone(),
             };
             match self.runtime.create(&request).await {
                 Ok(created) => return Ok(created),
@@ -190,6 +197,17 @@ impl StepRunner {
         }
         let none = || StepError::Failed(StepFailure::Refused("it has no name".into()));
         Err(taken.map_or_else(none, StepError::from))
+    }
+
+    /// Comes immediately before Docker's call, which would create what is missing without a word.
+    async fn check_data(&self, context: &StepContext, volumes: &VolumesByPath) -> Result<(), StepError> {
+        let checks = data::checks(&context.assignment, volumes);
+        if checks.is_empty() {
+            return Ok(());
+        }
+        let names = checks.iter().map(|check| check.name.clone()).collect();
+        let now = self.runtime.inventory(&context.identity, &names, Scope::Asked).await?;
+        data::verify(&checks, &now).map_err(|why| StepError::Failed(StepFailure::Refused(why)))
     }
 
     /// The image, pulled when the policy says so.
@@ -283,6 +301,7 @@ impl StepRunner {
                 context.cancel.run_until_cancelled(fence.before_start(context.assignment.task, container)).await;
             let unwatched = |error| StepError::Failed(StepFailure::Fetch(format!("cannot set up its fence: {error}")));
             lease.ok_or(StepError::Cancelled)?.map_err(unwatched)?;
+            self.check_data(context, &context.mounted).await?;
             self.runtime.start(container).await?;
             return self.certain(container).await;
         }
@@ -290,6 +309,7 @@ impl StepRunner {
             permit = self.creates.acquire() => permit,
             () = context.cancel.cancelled() => return Err(StepError::Cancelled),
         };
+        self.check_data(context, &context.mounted).await?;
         self.runtime.start(container).await?;
         self.certain(container).await
     }

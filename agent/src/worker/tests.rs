@@ -4,6 +4,7 @@ use super::*;
 use crate::engine::world::{assignment, check, empty_set};
 use crate::files::BlobSource;
 use crate::runtime::*;
+use crate::runtime::{DataHint, Scope};
 use crate::watchdog::Watchdog;
 use async_trait::async_trait;
 use futures_util::StreamExt;
@@ -11,6 +12,7 @@ use futures_util::stream::BoxStream;
 use proto::assignment::Desired;
 use proto::endpoint::EndpointState;
 use proto::id::BlobDigest;
+use proto::inventory::Inventory;
 use proto::revision::Wall;
 use proto::spec::{ContainerSpec, HealthSpec};
 use proto::task_state::{Phase, TaskStatus};
@@ -71,6 +73,7 @@ impl Bench {
                 oom_killed: false,
                 error: String::new(),
                 by_itself: false,
+                on_request: false,
             });
             Some(container.task)
         });
@@ -125,6 +128,7 @@ impl ContainerRuntime for Bench {
                 spec_hash: made.spec_hash.clone(),
                 volumes: request.volumes.clone(),
                 state: ContainerState::Created,
+                drift: None,
             };
             s.containers.insert(id.clone(), container);
             Created { id, warnings: Vec::new() }
@@ -187,6 +191,12 @@ impl ContainerRuntime for Bench {
         self.find(id)?;
         let chunk = LogChunk { stderr: true, at_unix_ns: None, bytes: b"cannot go on\n".to_vec() };
         Ok(futures_util::stream::iter([Ok(chunk)]).boxed())
+    }
+    async fn inventory(&self, _: &Identity, _: &BTreeSet<String>, _: Scope) -> Result<Inventory, RuntimeError> {
+        Ok(Inventory::default())
+    }
+    async fn data_hints(&self) -> Result<BoxStream<'static, DataHint>, RuntimeError> {
+        Ok(futures_util::stream::pending().boxed())
     }
     async fn remove_volume(&self, _: &str) -> Result<(), RuntimeError> {
         Ok(())
@@ -414,6 +424,7 @@ async fn a_death_without_a_hint_is_noticed_by_the_list() {
             oom_killed: false,
             error: String::new(),
             by_itself: false,
+            on_request: false,
         });
     });
     let took = node.until(1, |s| s.incarnation == 2 && running(s)).await;

@@ -1,11 +1,11 @@
-//! Servicing hosts: drains, rebalancing, volumes, the cluster's settings, leaving.
+//! Servicing hosts: drains, rebalancing, the cluster's settings, leaving.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args as ClapArgs, Subcommand};
+use clap::Args as ClapArgs;
 
-use super::options::{InProject, Output, Waiting};
+use super::options::Waiting;
 use crate::name::kind::NameKind;
 use crate::time::parse_duration;
 
@@ -71,69 +71,6 @@ pub struct ClusterLeaveArgs {
     pub yes: bool,
 }
 
-#[derive(Debug, ClapArgs)]
-#[command(after_help = VOLUME_HELP, arg_required_else_help = true)]
-pub struct VolumeArgs {
-    #[command(subcommand)]
-    pub command: VolumeCommand,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum VolumeCommand {
-    /// List volumes and their nodes
-    #[command(alias = "ls")]
-    List {
-        #[command(flatten)]
-        scope: InProject,
-        #[command(flatten)]
-        output: Output,
-    },
-    /// Write a volume to a tar archive; its tasks are stopped meanwhile
-    Backup(VolumeFileArgs),
-    /// Replace a volume's content by a tar archive, whole or not at all
-    Restore(VolumeFileArgs),
-    /// Copy volumes to another node, and start their tasks there
-    Move(VolumeMoveArgs),
-    /// Give up a volume whose node is lost: its services start elsewhere without it
-    Abandon(VolumeChoice),
-    /// Delete a volume that no task has, with its data
-    #[command(alias = "rm")]
-    Remove(VolumeChoice),
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct VolumeChoice {
-    /// [PROJECT/]NAME, as `ctl volume list` shows it
-    pub volume: String,
-    /// The node of the copy that is meant, if there are several
-    #[arg(long, add = NameKind::Nodes)]
-    pub node: Option<String>,
-    /// Do not ask
-    #[arg(long, short)]
-    pub yes: bool,
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct VolumeFileArgs {
-    #[command(flatten)]
-    pub choice: VolumeChoice,
-    /// The archive, on this machine
-    pub file: PathBuf,
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct VolumeMoveArgs {
-    /// [PROJECT/]NAME; all volumes of a service move together
-    #[arg(required = true, value_name = "VOLUME")]
-    pub volumes: Vec<String>,
-    /// The node to move to
-    #[arg(long, value_name = "NODE", add = NameKind::Nodes)]
-    pub to: String,
-    /// Do not ask
-    #[arg(long, short)]
-    pub yes: bool,
-}
-
 const DRAIN_HELP: &str = "\
 EXAMPLES
   ctl node drain host-b --dry-run    what would move, and what cannot
@@ -149,11 +86,3 @@ EXAMPLES
   ctl cluster settings --auto-rebalance true    from now on by itself
 
 Tasks with data on their node, and those that must stop first, stay.";
-
-const VOLUME_HELP: &str = "\
-EXAMPLES
-  ctl volume list
-  ctl volume backup shop/data data.tar
-  ctl volume move shop/data --to host-c
-  ctl volume abandon shop/data
-  ctl volume remove shop/data --node host-b";

@@ -17,6 +17,9 @@ pub struct ApplyArgs {
     /// Show what it would do, without doing it: `ctl plan`
     #[arg(long, conflicts_with_all = ["no_wait", "expect_release"])]
     pub dry_run: bool,
+    /// Stop the containers that Docker Compose has for this project on a node, and go on with their data
+    #[arg(long, conflicts_with_all = ["no_wait", "expect_release"])]
+    pub take_over: bool,
     /// Refuse unless N is the present release (0: the project is new), as `ctl plan` printed it
     #[arg(long, value_name = "N")]
     pub expect_release: Option<u64>,
@@ -34,7 +37,13 @@ impl ApplyArgs {
             Some(DataFormat::Yaml) => Format::Yaml,
             None => Format::Table,
         };
-        PlanArgs { manifest: self.manifest.clone(), prune: self.prune, exit_code: false, output: Output { format } }
+        PlanArgs {
+            manifest: self.manifest.clone(),
+            prune: self.prune,
+            take_over: self.take_over,
+            exit_code: false,
+            output: Output { format },
+        }
     }
 }
 
@@ -46,6 +55,9 @@ pub struct PlanArgs {
     /// Plan to remove services of the project that the file no longer has
     #[arg(long)]
     pub prune: bool,
+    /// Plan to take the project over from Docker Compose
+    #[arg(long)]
+    pub take_over: bool,
     /// Exit with 1 if something would change or cannot be placed
     #[arg(long)]
     pub exit_code: bool,

@@ -13,6 +13,7 @@ mod query;
 mod recovery;
 mod service;
 mod task;
+mod volume;
 
 use std::path::PathBuf;
 
@@ -31,6 +32,7 @@ pub use query::*;
 pub use recovery::*;
 pub use service::*;
 pub use task::*;
+pub use volume::*;
 
 /// Runs a Compose file on a cluster of Docker hosts, or on this machine alone.
 #[derive(Debug, Parser)]
@@ -125,8 +127,10 @@ pub enum Command {
     Node(NodeArgs),
     /// Spread tasks evenly over the nodes, without an outage
     Rebalance(RebalanceArgs),
-    /// List, copy, give up and remove volumes
+    /// List, copy, choose, share and remove volumes
     Volume(VolumeArgs),
+    /// Return a project to Docker Compose, with its data
+    HandBack(HandBackArgs),
     /// Set up HTTPS: certificates, ports, access log
     Gateway(GatewayArgs),
     /// Choose which servers vote, or remove one

@@ -48,7 +48,7 @@ impl Client {
         self.change("changing the settings", request, async |mut c, r| c.configure_cluster(r).await).await
     }
 
-    /// `to_node` is empty unless the volume has moved.
+    /// `to_node` is empty unless the volume moves.
     pub async fn change_volume(
         &self,
         volume: &v1::Volume,
@@ -56,14 +56,13 @@ impl Client {
         to_node: &str,
     ) -> Result<v1::ChangeResponse, CallError> {
         let v1::Volume { project, name, node, .. } = volume.clone();
-        let request = v1::ChangeVolumeRequest {
-            request: self.next_id(),
-            project,
-            name,
-            node,
-            action: action.into(),
-            to_node: to_node.to_owned(),
-        };
+        let (action, to_node) = (action.into(), to_node.to_owned());
+        self.send_volume_change(v1::ChangeVolumeRequest { project, name, node, action, to_node, ..Default::default() })
+            .await
+    }
+
+    pub async fn send_volume_change(&self, request: v1::ChangeVolumeRequest) -> Result<v1::ChangeResponse, CallError> {
+        let request = v1::ChangeVolumeRequest { request: self.next_id(), ..request };
         self.change("changing the volume", request, async |mut c, r| c.change_volume(r).await).await
     }
 

@@ -272,15 +272,27 @@ impl Client {
         expected_release: Option<u64>,
     ) -> Result<v1::ApplyProjectResponse, CallError> {
         let (request, project) = (self.next_id(), Some(project));
-        let request = v1::ApplyProjectRequest { request, project, expected_release, prune, wait_for_capacity: true };
+        let request = v1::ApplyProjectRequest {
+            request,
+            project,
+            expected_release,
+            prune,
+            wait_for_capacity: true,
+            take_over: false,
+        };
         self.change("applying the project", request, async |mut c, r| c.apply_project(r).await).await
     }
 
     /// A dry run of `apply`.
-    pub async fn plan(&self, project: v1::ProjectSpec, prune: bool) -> Result<v1::PlanProjectResponse, CallError> {
+    pub async fn plan(
+        &self,
+        project: v1::ProjectSpec,
+        prune: bool,
+        take_over: bool,
+    ) -> Result<v1::PlanProjectResponse, CallError> {
         let project = Some(project);
         let request =
-            v1::ApplyProjectRequest { request: None, project, expected_release: None, prune, wait_for_capacity: true };
+            v1::ApplyProjectRequest { project, prune, wait_for_capacity: true, take_over, ..Default::default() };
         self.read("planning the project", request, async |mut c, r| c.plan_project(r).await).await
     }
 

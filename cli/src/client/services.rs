@@ -67,6 +67,17 @@ impl Client {
             .await
     }
 
+    /// `None` if the server is too old to know what nodes have.
+    pub async fn volumes(&self, project: &str, sizes: bool) -> Result<Option<v1::ListVolumesResponse>, CallError> {
+        let request = v1::ListVolumesRequest { project: project.to_owned(), sizes };
+        let this = self.clone();
+        let call = async move |_, request| match this.node_history().list_volumes(request).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(tonic::Response::new(None)),
+            answer => answer.map(|response| response.map(Some)),
+        };
+        self.read("listing the volumes", request, call).await
+    }
+
     fn services(&self) -> ServicesClient<Channel> {
         ServicesClient::new(self.transport.channel())
     }

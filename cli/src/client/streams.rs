@@ -36,6 +36,11 @@ impl Client {
         self.open_with(None, None, Action::CopyVolume(copy)).await
     }
 
+    /// Returns when the step is done.
+    pub async fn take_over(&self, action: v1::TakeOverAction) -> Result<(), Failure> {
+        self.open_with(None, None, Action::TakeOver(action)).await?.output.next().await.map(drop)
+    }
+
     async fn open_with(
         &self,
         service: Option<v1::ServiceKey>,
@@ -52,8 +57,11 @@ impl Client {
                 Action::Attach(_) => tasks.attach(inputs).await,
                 Action::CopyIn(_) => tasks.copy_in(inputs).await,
                 Action::CopyVolume(_) => tasks.copy_volume(inputs).await,
+                Action::TakeOver(_) => tasks.take_over(inputs).await,
                 Action::CopyOut(_) => tasks.copy_out(inputs).await,
-                Action::Usage(_) | Action::PreviousLogs(_) => Err(Status::invalid_argument("only servers ask that")),
+                Action::Usage(_) | Action::PreviousLogs(_) | Action::MeasureData(_) => {
+                    Err(Status::invalid_argument("only servers ask that"))
+                }
                 Action::PortForward(_) => tasks.port_forward(inputs).await,
             }
         });

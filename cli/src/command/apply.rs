@@ -2,6 +2,7 @@
 //!
 //! Nothing is sent before the whole manifest is known to be good. Also called by `dev`.
 
+use super::take_over;
 use std::collections::BTreeSet;
 
 use compose::Loaded;
@@ -34,7 +35,14 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
         after: args.output.format.map_or(After::Return, After::Report),
         cluster_since_unix_ms: None,
     };
-    send(session, &client, loaded, asked).await
+    if !args.take_over {
+        return send(session, &client, loaded, asked).await;
+    }
+    let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded)).await?;
+    match Box::pin(await_release(session, &client, &spec, &answer, asked)).await {
+        Ok(exit) => Ok(retired.explain(session, exit)),
+        Err(failure) => Err(Box::pin(retired.undo(session, &client, answer.release, failure)).await),
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -67,12 +75,22 @@ pub async fn send(
     loaded: Loaded,
     asked: ApplyOptions,
 ) -> Result<Exit, Failure> {
-    let waiting = asked.waiting;
     let (spec, answer) = submit::apply(session, client, loaded, asked.prune, asked.expected_release).await?;
+    await_release(session, client, &spec, &answer, asked).await
+}
+
+async fn await_release(
+    session: &mut Session,
+    client: &Client,
+    spec: &ProjectSpec,
+    answer: &v1::ApplyProjectResponse,
+    asked: ApplyOptions,
+) -> Result<Exit, Failure> {
+    let waiting = asked.waiting;
     if let After::Report(format) = asked.after {
-        return Box::pin(report::after_waiting(session, client, goal(&spec, &answer), &answer, waiting, format)).await;
+        return Box::pin(report::after_waiting(session, client, goal(spec, answer), answer, waiting, format)).await;
     }
-    say_changes(session, &spec, &answer)?;
+    say_changes(session, spec, answer)?;
     if waiting.no_wait {
         let ctl = session.ctl();
         session.terminal.say(&paint(DIM, &format!("not waiting; see `{ctl} ps -p {}`", spec.name)));
@@ -81,15 +99,15 @@ pub async fn send(
     let changed =
         answer.services.iter().filter(|s| matches!(s.change(), Some(ServiceChange::Created | ServiceChange::Replaced)));
     let changed: BTreeSet<String> = changed.map(|s| s.service.clone()).collect();
-    let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(&spec, &answer) };
+    let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(spec, answer) };
     let ended = wait::until(&mut session.terminal, client, goal, waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
-        let routed = Box::pin(super::routes::urls(session, client, &spec)).await;
+        let routed = Box::pin(super::routes::urls(session, client, spec)).await;
         show_result(session, snapshot, &[views::urls(snapshot, client.socket().is_some()), routed].concat())?;
-        say_unnamed_volumes(session, &spec, snapshot, &changed);
+        say_unnamed_volumes(session, spec, snapshot, &changed);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
         if asked.after == After::Return {
-            suggest(session, &spec);
+            suggest(session, spec);
         }
     }
     wait::conclude(session, ended, waiting.timeout, &format!("project {}", spec.name))
@@ -164,7 +182,9 @@ fn show_result(session: &mut Session, snapshot: &v1::Snapshot, urls: &[(String, 
 fn say_unnamed_volumes(session: &mut Session, spec: &ProjectSpec, snapshot: &v1::Snapshot, changed: &BTreeSet<String>) {
     let is_told = |v: &&v1::Volume| {
         let service = v.service.as_ref().filter(|key| key.project == spec.name.as_str());
+        let is_named = |other: &v1::Volume| other.service.is_none() && other.docker_name == v.docker_name;
         v.slot == 1
+            && !snapshot.volumes.iter().any(is_named)
             && v.state() == Some(VolumeState::InUse)
             && service.is_some_and(|key| changed.contains(&key.service))
     };

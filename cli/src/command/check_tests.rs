@@ -68,8 +68,7 @@ compose.yaml:1:1    translated  version
                       `version` has no meaning any more and can be removed
 compose.yaml:2:1    honoured    name
 compose.yaml:3:1    honoured    x-any
-compose.yaml:3:14   translated  services.web.restart
-                      `restart: unless-stopped` is taken as `always`: a service is stopped by `ctl scale` or `ctl delete`
+compose.yaml:3:14   honoured    services.web.restart
 compose.yaml:4:1    honoured    services
 compose.yaml:7:5    honoured    services.web.image
 compose.yaml:8:5    refused     services.web.enviroment
@@ -96,7 +95,7 @@ compose.yaml:19:3   honoured    services.debug
                       this service is skipped: its profile `debug` is not active
 compose.yaml:19:21  honoured    services.debug.profiles
 note: compose.yaml:14:3: no `restart`, so restarted unless they exit with 0: other, none
-shop: 17 keys, 10 honoured, 2 translated, 5 refused: cannot be applied
+shop: 17 keys, 11 honoured, 1 translated, 5 refused: cannot be applied
 ";
     let (exit, out) = fixture.ctl("check").await;
     assert_eq!(out, want);

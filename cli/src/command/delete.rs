@@ -2,6 +2,7 @@
 //!
 //! Asks for confirmation only on a terminal. Keeps named volumes unless `--volumes` is given.
 
+use proto::states::VolumeState;
 use std::io::BufRead;
 
 use proto::v1;
@@ -13,6 +14,7 @@ use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::{self, full, plural};
 use crate::output::style::{BOLD, DIM, paint};
+use crate::output::volumes::title;
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &DeleteArgs) -> Result<Exit, Failure> {
@@ -36,7 +38,7 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
         return Err(name::suggest(name::not_found("project", project), project, known, "see `ctl get projects`"));
     }
     let tasks = of_project(&snapshot, project);
-    let volumes = volumes_of(&snapshot, project);
+    let volumes = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.project == project && !v.kept));
     let also = if args.volumes && !volumes.is_empty() {
         format!(" and {} volume{} with all data", volumes.len(), plural(volumes.len() as u64))
     } else {
@@ -58,8 +60,19 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
     session
         .terminal
         .line(&format!("project {project} {}", if args.waiting.no_wait { "is being deleted" } else { "deleted" }))?;
-    if !args.volumes {
-        say_kept(session, &volumes);
+    if !(args.volumes && args.waiting.no_wait) {
+        let left = client.volumes(project, false).await?.map_or(snapshot.volumes, |listed| listed.volumes);
+        let is_own = |v: &&v1::Volume| v.project == project && v.state() != Some(VolumeState::Missing);
+        let mut kept = Vec::from_iter(left.iter().filter(is_own).map(title));
+        kept.dedup();
+        let ctl = session.ctl();
+        say_kept(
+            session,
+            &kept,
+            &format!(
+                "`{ctl} volume list -p {project}` shows what each holds, and `{ctl} volume remove NAME` deletes one for good"
+            ),
+        );
     }
     Ok(Exit::Done)
 }
@@ -101,20 +114,11 @@ fn of_project(snapshot: &v1::Snapshot, project: &str) -> usize {
     snapshot.tasks.iter().filter(|t| t.service.as_ref().is_some_and(|k| k.project == project)).count()
 }
 
-/// Docker's names of a project's volumes.
-pub fn volumes_of(snapshot: &v1::Snapshot, project: &str) -> Vec<String> {
-    let mut names: Vec<String> =
-        snapshot.volumes.iter().filter(|v| v.project == project).map(|v| v.docker_name.clone()).collect();
-    names.sort();
-    names.dedup();
-    names
-}
-
-/// Says which volumes stay and how to remove them.
-pub fn say_kept(session: &mut Session, volumes: &[String]) {
+/// Says which volumes stay. `hint` says how to delete them, and what that means.
+pub fn say_kept(session: &mut Session, volumes: &[String], hint: &str) {
     if !volumes.is_empty() {
         session.terminal.say(&format!("kept volume{}: {}", plural(volumes.len() as u64), volumes.join(", ")));
-        session.terminal.say(&paint(DIM, &format!("next: docker volume rm {}", volumes.join(" "))));
+        session.terminal.say(&paint(DIM, hint));
     }
 }
 

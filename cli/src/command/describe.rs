@@ -13,9 +13,10 @@ use crate::manifest_loader;
 use crate::name::thing::Thing;
 use crate::name::{self, Scope, full};
 use crate::output::json;
+use crate::output::size::bytes;
 use crate::output::style::{BOLD, DIM, of_state, paint};
 use crate::output::table::{Table, one_line};
-use crate::output::views::{self, bytes, cores, health_word, phase_word, task_name};
+use crate::output::views::{self, cores, health_word, phase_word, task_name};
 use crate::session::Session;
 use crate::time::{age_since, rfc3339};
 
@@ -374,7 +375,7 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     let found = snapshot.volumes.iter().find(is_it);
     let volume = found.ok_or_else(|| name::not_found("volume", name).hint("see `ctl get volumes`"))?;
     let mut page = Page::of("Volume", json::Volume::from(volume));
-    page.field("Volume", paint(BOLD, &format!("{}/{}", volume.project, volume.name)));
+    page.field("Volume", paint(BOLD, &crate::output::volumes::title(volume)));
     page.state(&volume.state);
     page.field("Node", &volume.node);
     page.field("Docker name", &volume.docker_name);

@@ -2,6 +2,7 @@
 //!
 //! The directory, lock, preflight checks and process handling are in `dev/`.
 
+use proto::inventory::{is_generated_name, is_path};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
@@ -346,12 +347,19 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
         }
         None => daemon::stop(&home).await?,
     }
-    let (unnamed, kept): (Vec<v1::Volume>, Vec<v1::Volume>) = kept.into_iter().partition(|v| v.service.is_some());
+    // A name that Docker chose may be that of a volume that was taken over from Docker Compose.
+    let is_discarded = |v: &v1::Volume| v.service.is_some() && !is_generated_name(&v.docker_name);
+    let (unnamed, kept): (Vec<v1::Volume>, Vec<v1::Volume>) = kept.into_iter().partition(is_discarded);
     let unnamed: Vec<String> = unnamed.into_iter().map(|v| v.docker_name).collect();
     cluster::remove_traces(&config, &unnamed).await.map_err(|e| Failure::refused(format!("{e:#}")))?;
     home.remove()?;
     session.terminal.line(&format!("dev cluster {} removed", config.name))?;
-    delete::say_kept(session, &kept.into_iter().map(|v| v.docker_name).collect::<Vec<_>>());
+    let kept = Vec::from_iter(kept.into_iter().map(|v| v.docker_name).filter(|name| !is_path(name)));
+    delete::say_kept(
+        session,
+        &kept,
+        "they hold the only copy of their data; `docker volume rm NAME` deletes one for good",
+    );
     Ok(Exit::Done)
 }
 
@@ -386,7 +394,6 @@ async fn delete_all(session: &mut Session, client: &Client, volumes: bool) -> Re
     }
     if volumes {
         delete_kept(client).await?;
-        return Ok(Vec::new());
     }
     Ok(client.snapshot("", 0).await?.volumes)
 }

@@ -87,7 +87,7 @@ async fn list(
             session.terminal.print(&table.render(session.terminal.width.filter(|_| output.format == Format::Table)))?;
             return Ok(Exit::Done);
         }
-        let text = render(&selection, &shown, output, session.terminal.width);
+        let text = render(selection.kind, &shown, output, session.terminal.width);
         if text.is_empty() {
             say_nothing(session, &selection);
         }
@@ -122,7 +122,7 @@ async fn follow(
         };
         // While watching, the named object may be absent for a time; that is not an error.
         let shown = select(selection, snapshot).unwrap_or_default();
-        let text = render(selection, &shown, output, session.terminal.width);
+        let text = render(selection.kind, &shown, output, session.terminal.width);
         if text == before {
             continue;
         }
@@ -240,19 +240,16 @@ fn narrow_to_project(project: &str, snapshot: &mut v1::Snapshot) -> Result<(), F
     Ok(())
 }
 
-fn render(selection: &Selection, snapshot: &v1::Snapshot, output: Output, width: Option<usize>) -> String {
+pub(super) fn render(kind: Kind, snapshot: &v1::Snapshot, output: Output, width: Option<usize>) -> String {
     let wide = output.format == Format::Wide;
     match output.format {
-        Format::Json => structured(selection.kind, snapshot, Form::Json),
-        Format::Yaml => structured(selection.kind, snapshot, Form::Yaml),
-        Format::Name => names(selection.kind, snapshot).iter().map(|name| format!("{name}\n")).collect(),
+        Format::Json => structured(kind, snapshot, Form::Json),
+        Format::Yaml => structured(kind, snapshot, Form::Yaml),
+        Format::Name => names(kind, snapshot).iter().map(|name| format!("{name}\n")).collect(),
         Format::Table | Format::Wide => {
             let width = if wide { None } else { width };
-            let tables: Vec<String> = tables(selection.kind, snapshot, wide)
-                .iter()
-                .filter(|t| !t.is_empty())
-                .map(|t| t.render(width))
-                .collect();
+            let tables: Vec<String> =
+                tables(kind, snapshot, wide).iter().filter(|t| !t.is_empty()).map(|t| t.render(width)).collect();
             tables.join("\n")
         }
     }
@@ -280,7 +277,7 @@ fn names(kind: Kind, s: &v1::Snapshot) -> Vec<String> {
         Kind::Tasks => s.tasks.iter().map(views::task_name).collect(),
         Kind::Nodes => s.nodes.iter().filter_map(|n| Some(n.info.as_ref()?.hostname.clone())).collect(),
         Kind::Servers => s.servers.iter().map(|s| s.id.clone()).collect(),
-        Kind::Volumes => s.volumes.iter().map(|v| format!("{}/{}", v.project, v.name)).collect(),
+        Kind::Volumes => s.volumes.iter().map(crate::output::volumes::title).collect(),
         Kind::Events => s.events.iter().map(|e| e.subject.clone()).collect(),
         Kind::Audit | Kind::Routes => Vec::new(),
     }

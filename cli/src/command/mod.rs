@@ -33,6 +33,7 @@ pub mod scale;
 pub mod server;
 pub mod settings;
 mod submit;
+pub mod take_over;
 pub mod token;
 pub mod top;
 pub mod version;

@@ -60,7 +60,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let info = node.info.clone().unwrap_or_default();
     let is_lost = node.state() == Some(NodeState::Down);
     let on_it = snapshot.volumes.iter().filter(|volume| volume.node == info.id);
-    let volumes: Vec<String> = on_it.map(|volume| format!("{}/{}", volume.project, volume.name)).collect();
+    let volumes: Vec<String> = on_it.map(crate::output::volumes::title).collect();
     let also = match volumes.as_slice() {
         [] => String::new(),
         lost => format!(", and volume{} {}", plural(lost.len() as u64), lost.join(", ")),

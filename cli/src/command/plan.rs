@@ -18,7 +18,7 @@ use crate::session::Session;
 pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure> {
     let loaded = manifest_loader::load(session, &args.manifest)?;
     let client = session.client().await?;
-    let (spec, answer) = submit::plan(session, &client, loaded, args.prune).await?;
+    let (spec, answer) = submit::plan(session, &client, loaded, args.prune, args.take_over).await?;
     show(session, &spec, &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
     if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing {
@@ -63,6 +63,6 @@ fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     if args.prune {
         words.push("--prune".to_owned());
     }
-    words.push(format!("--expect-release {present_release}"));
+    words.push(if args.take_over { "--take-over".to_owned() } else { format!("--expect-release {present_release}") });
     session.terminal.say(&format!("\n{} {}", paint(DIM, "next:"), words.join(" ")));
 }

@@ -39,6 +39,8 @@ fn planned() -> v1::PlanProjectResponse {
         differences: vec![v1::ServiceDifference { service: "web".into(), fields }],
         foreseen: vec![step(2, "stop shop/web.1 (t1) on alpha")],
         cut: false,
+        compose_node: Default::default(),
+        nodes: Default::default(),
     }
 }
 

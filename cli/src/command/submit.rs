@@ -28,11 +28,16 @@ pub async fn apply(
     prune: bool,
     expected_release: Option<u64>,
 ) -> Result<(ProjectSpec, v1::ApplyProjectResponse), Failure> {
-    let spec = prepare(session, client, &mut loaded, Purpose::Apply).await?;
+    let spec = complete(session, client, &mut loaded).await?;
     let answer = client.apply(v1::ProjectSpec::from(&spec), prune, expected_release).await;
     let answer = answer.map_err(|e| locate(e, &loaded))?;
     session.terminal.server_notes(&answer.notices);
     Ok((spec, answer))
+}
+
+/// The spec that `apply` sends, with all that it needs built and uploaded.
+pub async fn complete(session: &mut Session, client: &Client, loaded: &mut Loaded) -> Result<ProjectSpec, Failure> {
+    prepare(session, client, loaded, Purpose::Apply).await
 }
 
 /// A dry run of `apply`. Also returns the spec that it would send.
@@ -41,9 +46,10 @@ pub async fn plan(
     client: &Client,
     mut loaded: Loaded,
     prune: bool,
+    take_over: bool,
 ) -> Result<(ProjectSpec, v1::PlanProjectResponse), Failure> {
     let spec = prepare(session, client, &mut loaded, Purpose::Plan).await?;
-    let answer = client.plan(v1::ProjectSpec::from(&spec), prune).await.map_err(|e| locate(e, &loaded))?;
+    let answer = client.plan(v1::ProjectSpec::from(&spec), prune, take_over).await.map_err(|e| locate(e, &loaded))?;
     session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
     Ok((spec, answer))
 }
@@ -163,7 +169,7 @@ async fn with_digests(client: &Client, loaded: &Loaded, purpose: Purpose) -> Res
 }
 
 /// Converts a call error, mapping each field that the server rejected to its position in the manifest.
-fn locate(error: CallError, loaded: &Loaded) -> Failure {
+pub fn locate(error: CallError, loaded: &Loaded) -> Failure {
     let CallError::Refused { message, refusal } = error else { return error.into() };
     let problems = refusal.problems.into_iter().map(|problem| {
         let field = if problem.field.is_empty() { String::new() } else { format!("{}: ", problem.field) };

@@ -330,7 +330,7 @@ async fn delete_waits_until_it_is_gone_and_prints_what_it_kept() {
     world.script(|s| s.afterwards = Some(gone));
     assert_eq!(world.ctl("delete project shop").await, 0, "{}", world.err.text());
     assert_eq!(world.out.text(), "project shop deleted\n");
-    assert!(world.err.text().contains("kept volume: shop_data\n"), "{}", world.err.text());
+    assert!(world.err.text().contains("kept volume: shop/data\n"), "{}", world.err.text());
     assert!(world.script(|s| !s.deletes[0].volumes));
 }
 

@@ -25,7 +25,7 @@ pub fn offered(want: NameKind, typed: &str, known: &ClusterNames) -> Vec<(String
         NameKind::Nodes => nodes(snapshot),
         NameKind::Servers => snapshot.servers.iter().map(|s| (s.id.clone(), s.role.clone())).collect(),
         NameKind::Volumes => {
-            snapshot.volumes.iter().map(|v| (format!("{}/{}", v.project, v.name), v.state.clone())).collect()
+            snapshot.volumes.iter().map(|v| (crate::output::volumes::title(v), v.state.clone())).collect()
         }
         NameKind::OfKind | NameKind::DevClusters => Vec::new(),
     };

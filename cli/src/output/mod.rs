@@ -5,10 +5,12 @@
 pub mod json;
 pub mod plan;
 pub mod progress;
+pub mod size;
 pub mod style;
 pub mod table;
 pub mod usage;
 pub mod views;
+pub mod volumes;
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};

@@ -3,9 +3,10 @@
 use proto::v1::{self, UsageSample};
 use serde::Serialize;
 
+use super::size::bytes;
 use super::style;
 use super::table::{Cell, Table};
-use super::views::{bytes, cores};
+use super::views::cores;
 use crate::name::full;
 use crate::time::rfc3339;
 

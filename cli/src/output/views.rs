@@ -9,6 +9,7 @@ use proto::states::ServiceState;
 use proto::task_state::{Health, Phase};
 use proto::v1;
 
+use super::size::bytes;
 use super::style;
 use super::table::{Cell, Table, one_line};
 use crate::name::full;
@@ -231,7 +232,7 @@ pub fn volumes(snapshot: &v1::Snapshot, wide: bool) -> Table {
         let host = |n: &&v1::Node| n.info.as_ref().is_some_and(|i| i.id == v.node);
         let host = snapshot.nodes.iter().find(host).and_then(|n| n.info.as_ref()).map(|i| i.hostname.clone());
         table.row(vec![
-            format!("{}/{}", v.project, v.name).into(),
+            super::volumes::title(v).into(),
             Cell::state(&v.state),
             host.filter(|_| !wide).unwrap_or_else(|| v.node.clone()).into(),
             v.docker_name.as_str().into(),
@@ -301,21 +302,6 @@ pub fn cores(millis: u64) -> String {
         0 => (millis / 1000).to_string(),
         _ => format!("{:.1}", millis as f64 / 1000.0),
     }
-}
-
-/// Bytes in the largest binary unit that leaves at least one.
-pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    if count < 1024 {
-        return count.to_string();
-    }
-    let mut value = count as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if value < 10.0 { format!("{value:.1}{}", UNITS[unit]) } else { format!("{value:.0}{}", UNITS[unit]) }
 }
 
 /// Well-known non-HTTP container ports, shown without `http://`.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto_model::assignment::AssignmentSet;
+use proto_model::assignment::{Assignment, AssignmentSet};
 use proto_model::endpoint::{EndpointTable, ServiceEndpoints};
 use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
 use proto_model::label::{self, LabelsByName};
@@ -13,7 +13,8 @@ use proto_model::node::NodeInfo;
 use proto_model::task_state::TaskStatus;
 
 use crate::command::Command;
-use crate::model::{FoundNode, FoundTask, RecoveryStep, Service, VolumeKey};
+use crate::model::{FoundNode, FoundTask, Need, RecoveryStep, Service, Volume, VolumeKey};
+use crate::placement::location::{Location, locate, node_names};
 use crate::state::State;
 
 /// A service as adoption leaves it.
@@ -41,7 +42,7 @@ pub fn report(
         let discovery = table.services.get(&assignment.service);
         let routes = table.gateway.routes.iter().filter(|served| served.service == assignment.service);
         let task = FoundTask {
-            assignment: assignment.clone(),
+            assignment: Assignment { data_checks: Vec::new(), ..assignment.clone() },
             status: statuses.get(&assignment.task).cloned().unwrap_or_default(),
             ingress: forwards.map(|forward| forward.port.clone()).collect(),
             routes: routes.map(|served| served.route.clone()).collect(),
@@ -52,7 +53,12 @@ pub fn report(
     // Labels do not tell the key of a volume that Compose made, or that has a `name:` of its own.
     let own = state.volumes().filter(|volume| volume.key.node == node && volumes.contains_key(&volume.docker_name));
     let known = own.map(|volume| (volume.key.clone(), volume.docker_name.clone()));
-    let labelled = volumes.iter().filter_map(|(name, labels)| Some((volume_key(node, name, labels)?, name.clone())));
+    let key_of = |name: &str, labels: &BTreeMap<String, String>| {
+        let own = |volume: &&Arc<Volume>| labels.get(label::PROJECT).is_some_and(|p| p == volume.key.project.as_str());
+        let moved = state.records_of(name).find(own).map(|volume| VolumeKey { node, ..volume.key.clone() });
+        moved.or_else(|| volume_key(node, name, labels))
+    };
+    let labelled = volumes.iter().filter_map(|(name, labels)| Some((key_of(name, labels)?, name.clone())));
     let found = FoundNode {
         info,
         network: set.network,
@@ -64,9 +70,10 @@ pub fn report(
     tasks.chain([RecoveryStep::ReportNode(Box::new(found))]).map(|step| Command::Recover { step }).collect()
 }
 
-/// `None` for a volume with a `name:` of its own, whose key in the Compose file nothing tells.
+/// `None` for a volume with a `name:` of its own, whose key in the Compose file nothing tells. Its node's
+/// inventory has it.
 fn volume_key(node: NodeId, name: &str, labels: &BTreeMap<String, String>) -> Option<VolumeKey> {
-    let project = labels.get(label::PROJECT)?.parse().ok()?;
+    let project = labels.get(label::PROJECT).filter(|_| !labels.contains_key(label::PREVIOUS_OF))?.parse().ok()?;
     let Some(path) = labels.get(label::PATH) else {
         return Some(VolumeKey { name: name.strip_prefix(&format!("{project}_"))?.to_owned(), project, node });
     };
@@ -98,7 +105,10 @@ pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
             None => format!("known only to its nodes: {}", service.spec.container.image),
         };
         let differences = [of_service].into_iter().filter(|text| !text.is_empty());
-        let differences = differences.chain(set_aside(before, after, service)).chain(missing_content(after, service));
+        let differences = differences
+            .chain(set_aside(before, after, service))
+            .chain(undecided(after, service))
+            .chain(missing_content(after, service));
         AdoptedService {
             service: service.key.clone(),
             nodes: after
@@ -119,6 +129,19 @@ fn set_aside(before: &State, after: &State, service: &Service) -> Vec<String> {
         .filter(|copy| copy.abandoned && before.volume(&copy.key).is_none_or(|known| !known.abandoned))
         .map(|copy| format!("the copy of `{}` on {} is not used", copy.key.name, after.node_name(copy.key.node)))
         .collect()
+}
+
+/// The volumes of which adoption has found several copies, and cannot tell the current one.
+fn undecided(state: &State, service: &Service) -> Vec<String> {
+    let project = &service.key.project;
+    let needs = state.needs(service).into_iter().filter(|_| state.has_inventories() && !service.is_global());
+    let describe = |need: Need| match locate(state, project, &service.spec, &need) {
+        Location::Ambiguous(nodes) => {
+            Some(format!("{need} has copies on {}: choose one with `ctl volume use`", node_names(state, &nodes)))
+        }
+        _ => None,
+    };
+    needs.filter_map(describe).collect()
 }
 
 /// Running containers keep their secrets and configs, so nothing else shows the loss until the next one fails to start.

@@ -32,7 +32,7 @@ impl AffectedNodes {
 /// The nodes whose assignment sets may differ in more than their revision.
 pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
     let moved = before.cluster() != after.cluster() || before.epoch() != after.epoch();
-    if moved || before.version() != after.version() {
+    if moved || before.version() != after.version() || before.volume_grants != after.volume_grants {
         return AffectedNodes::All;
     }
     let (mut nodes, mut all) = (BTreeSet::new(), false);
@@ -41,6 +41,12 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         all |= forwarded(old) != forwarded(new);
         // Assignments include the service's restart policy and health check.
         nodes.extend(old.or(new).into_iter().flat_map(|service| after.tasks_of(&service.key)).map(|task| task.node));
+        // Another project's volume is held for as long as a service mounts it.
+        for service in old.into_iter().chain(new) {
+            let project = &service.key.project;
+            let records = service.volumes.iter().flat_map(|(key, v)| after.records_of(&v.name_in_docker(project, key)));
+            nodes.extend(records.filter(|record| record.key.project != *project).map(|record| record.key.node));
+        }
     }
     for task in State::tasks_changed(before, after).flatten().flatten() {
         nodes.insert(task.node);
@@ -50,6 +56,13 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         }
     }
     nodes.extend(State::volumes_changed(before, after).flatten().flatten().map(|volume| volume.key.node));
+    for [old, new] in State::projects_changed(before, after) {
+        // Volumes are held only for as long as their project exists.
+        if old.map(|project| project.deletion) != new.map(|project| project.deletion) {
+            let volumes = old.or(new).into_iter().flat_map(|project| after.volumes_in(&project.name));
+            nodes.extend(volumes.map(|volume| volume.key.node));
+        }
+    }
     for [old, new] in State::nodes_changed(before, after) {
         if old.map(|node| (&node.network, &node.verdicts)) != new.map(|node| (&node.network, &node.verdicts)) {
             nodes.extend(old.or(new).map(|node| node.info.id));

@@ -4,10 +4,10 @@ use proto_model::assignment::{Assignment, AssignmentSet, Desired, Forward};
 use proto_model::id::{ClusterId, NodeId, SessionId};
 use proto_model::limits::UPDATE_DEADLINE_DEFAULT_MS;
 use proto_model::spec::PortMode;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::affected_nodes::{AffectedNodes, affected_nodes};
+use super::data_assignment::{self, DataProjection};
 use super::model::Task;
 use super::state::State;
 
@@ -21,16 +21,12 @@ pub fn assignments(state: &State, node: NodeId, session: SessionId) -> Option<As
 pub struct AssignmentProjection {
     state: State,
     forwards: Arc<[Forward]>,
-    volumes_to_remove: BTreeMap<NodeId, Vec<String>>,
+    data: DataProjection,
 }
 
 impl AssignmentProjection {
     pub fn new(state: &State) -> AssignmentProjection {
-        AssignmentProjection {
-            state: state.clone(),
-            forwards: forwards(state).into(),
-            volumes_to_remove: volumes_to_remove(state),
-        }
+        AssignmentProjection { state: state.clone(), forwards: forwards(state).into(), data: DataProjection::of(state) }
     }
 
     pub fn state(&self) -> &State {
@@ -44,8 +40,11 @@ impl AssignmentProjection {
         if affected == AffectedNodes::All {
             self.forwards = forwards(state).into();
         }
-        if State::volumes_changed(&before, state).flatten().flatten().any(|volume| volume.removing) {
-            self.volumes_to_remove = volumes_to_remove(state);
+        if DataProjection::may_differ(&before, state) {
+            let earlier = std::mem::replace(&mut self.data, DataProjection::of(state));
+            if earlier.questions != self.data.questions {
+                return AffectedNodes::All;
+            }
         }
         affected
     }
@@ -62,7 +61,9 @@ impl AssignmentProjection {
             tasks: state.tasks_on(node).map(|t| (t.id, assignment(state, t))).collect(),
             forwards: self.forwards.to_vec(),
             verdicts: host.verdicts.clone(),
-            remove_volumes: self.volumes_to_remove.get(&node).cloned().unwrap_or_default(),
+            remove_volumes: self.data.to_remove(node),
+            asked_data: self.data.asked(state, node),
+            hold_volumes: self.data.held(state, node),
         })
     }
 }
@@ -89,6 +90,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         ready_within_ms: service.map_or(UPDATE_DEADLINE_DEFAULT_MS, |s| s.spec.update.deadline_ms),
         fenced: task.lease_ms.is_some(),
         depends_on: service.map(|s| s.spec.depends_on.keys().cloned().collect()).unwrap_or_default(),
+        data_checks: data_assignment::checks(state, task),
     }
 }
 
@@ -111,12 +113,4 @@ fn forwards(state: &State) -> Vec<Forward> {
         }
     }
     forwards
-}
-
-fn volumes_to_remove(state: &State) -> BTreeMap<NodeId, Vec<String>> {
-    let mut by_node: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
-    for volume in state.volumes().filter(|volume| volume.removing) {
-        by_node.entry(volume.key.node).or_default().push(volume.docker_name.clone());
-    }
-    by_node
 }

@@ -4,6 +4,7 @@ use proto_model::id::{
     BlobDigest, ClusterId, NodeId, ProjectName, RequestId, ServerId, ServiceKey, ServiceName, TaskId,
 };
 use proto_model::identity::Subject;
+use proto_model::inventory::Inventory;
 use proto_model::node::{NodeConditions, NodeInfo};
 use proto_model::revision::{Revision, Time, Wall};
 use proto_model::spec::{BlobKind, ProjectSpec};
@@ -14,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::model::RecoveryStep;
 use super::model::gateway::GatewayChange;
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
-use super::model::{LifecycleAction, RunOptions, as_bytes};
+use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
 use super::state::versions::RECOVERY;
 use super::state::versions::{
-    FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS, SLOT_VOLUMES,
-    WIREGUARD,
+    FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS,
+    SLOT_VOLUMES, WIREGUARD,
 };
 
 /// A command with the time it was accepted at.
@@ -179,6 +180,10 @@ pub enum Command {
     Recover { step: RecoveryStep },
     /// An operator acts on a volume.
     ChangeVolume { volume: VolumeKey, action: VolumeAction },
+    /// The volumes and host paths that a node has, reported by its agent.
+    ReportInventory { node: NodeId, inventory: Box<Inventory> },
+    /// An admin allows another project, or a foreign writer, to use the data of this name, or no longer.
+    GrantVolume { project: ProjectName, name: String, grantee: Grantee, granted: bool },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,6 +198,12 @@ pub enum VolumeAction {
     Unlock,
     /// It was copied to this node while it was locked: tasks use the copy.
     MoveTo(NodeId),
+    /// Tasks use this copy from now on, and all others are abandoned.
+    Use,
+    /// The same for a copy that does not exist: it is created empty.
+    UseEmpty,
+    /// Delete it although a service without tasks still names it.
+    ForceRemove,
 }
 
 /// The kind of identity being enrolled.
@@ -234,6 +245,13 @@ impl Command {
             Command::Recover { step: RecoveryStep::Restore { .. } } => FIRST_VERSION,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::ChangeGateway { .. } => GATEWAY,
+            Command::ReportInventory { .. }
+            | Command::GrantVolume { .. }
+            | Command::ChangeVolume {
+                action: VolumeAction::Use | VolumeAction::UseEmpty | VolumeAction::ForceRemove,
+                ..
+            } => INVENTORIES,
+            Command::ReportConditions { conditions, .. } if !conditions.kept_volumes.is_empty() => INVENTORIES,
             Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {
                 SLOT_VOLUMES

@@ -12,8 +12,8 @@
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
 //!    `slot_set`, `networks`, `routes`, `certificates`, `gateway`, `images` and `adoption`.
-//! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`, `endpoint`,
-//!    `overlay` and `affected_nodes`.
+//! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
+//!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
 //! 5. Views for operators: `explain` and `preview`.
 
 pub mod admission;
@@ -23,6 +23,7 @@ pub mod apply;
 pub mod assignment;
 pub mod certificates;
 pub mod command;
+mod data_assignment;
 pub mod endpoint;
 pub mod explain;
 pub mod failover;
@@ -55,5 +56,6 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::{
-    FAILOVER, FIRST_RELEASE, NETWORK_CONDITIONS, NODE_REMOVAL, SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
+    FAILOVER, FIRST_RELEASE, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, SLOT_VOLUMES, STATE_VERSION, State,
+    WIREGUARD,
 };

@@ -3,9 +3,11 @@
 //! A move is a replacement in the same slot on another node; `reconcile/moves` carries it out.
 
 use proto_model::id::{NodeId, Slot};
+use proto_model::inventory::describe;
 use proto_model::spec::{OnLost, UpdateOrder};
 
-use crate::model::{Node, Service, Task, Volume};
+use crate::model::{Node, Service, Task, Tie, Volume};
+use crate::placement::data::DataRefusal;
 use crate::placement::{FreeCapacity, Refusal, filter};
 use crate::reason::Reason;
 use crate::state::State;
@@ -32,15 +34,24 @@ fn is_active(service: &Service, task: &Task) -> bool {
     !task.is_complete() && !service.gave_up(task)
 }
 
-/// The data that keep a task on its node. A written `on_lost` says that other nodes have the same host paths and
-/// external volumes.
+/// The data that keep a task on its node. `shared_storage`, and a written `on_lost`, say that other nodes have the same
+/// host paths and external volumes.
 pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String> {
     if state.is_bound(service, task) {
-        let names: Vec<String> = state.volumes_of(task).map(|volume| format!(" `{}`", volume.key.name)).collect();
+        let volumes = state.tying_volumes(task);
+        if let Some(name) = volumes.iter().find(|v| v.is_path() || v.external).map(|volume| &volume.key.name) {
+            let hint = format!("if other nodes have that too, write `x-wherry: {{shared_storage: [{name}]}}`");
+            return Some(format!("it needs {} on this node; {hint}", describe(name)));
+        }
+        if let Some(volume) = volumes.iter().find(|v| v.key.slot().is_some() && !service.mounts(&v.docker_name)) {
+            let hint = format!("name it in the Compose file with `name: {}`, and move that", volume.docker_name);
+            return Some(format!("its anonymous volume `{}` is on this node; {hint}", volume.key.name));
+        }
+        let names: Vec<String> = volumes.iter().map(|volume| format!(" `{}`", volume.key.name)).collect();
         return Some(format!("its volume{} is on this node; see `ctl volume move`", names.join(",")));
     }
     let is_shared = matches!(service.spec.failover.on_lost, Some(OnLost::Replace | OnLost::Fence));
-    let written = task.written().filter(|_| !is_shared)?;
+    let written = task.written().filter(|_| !is_shared && !state.has_inventories())?;
     Some(format!("it writes to {written}; if other nodes have that too, write `x-wherry: {{on_lost: replace}}`"))
 }
 
@@ -62,26 +73,41 @@ pub fn is_vacated(state: &State, node: &Node) -> bool {
     node.draining && active_on(state, node.info.id).all(|(service, _)| service.is_global())
 }
 
-/// Checks that the services of a locked volume could run on `to`, once all locked volumes have moved there.
+/// Checks that the services of a volume could run on `to`. Once it is locked, all their other volumes must be locked
+/// too, since they move together. Those of a lost node are restored one by one.
 pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), String> {
     let (key, capacity) = (&volume.key, FreeCapacity::of(state));
     let node = state.node(to).ok_or("there is no such node")?;
-    for service in state.services_of(&key.project).filter(|service| service.volumes.contains_key(&key.name)) {
+    let is_up = state.is_node_up(key.node);
+    if volume.is_path() {
+        let (title, host) = (key.title(), &node.info.hostname);
+        return Err(format!(
+            "Wherry does not copy host paths; stop its services, copy the directory, and run `ctl volume use {title} \
+             --node {host}`"
+        ));
+    }
+    for service in state.services().filter(|service| !service.removing && service.mounts(&volume.docker_name)) {
         let cannot = |why: String| Err(format!("{} could not run on {}: {why}", service.key, node.info.hostname));
         if service.is_global() {
             return cannot("it is global, and has a volume of its own on each node".to_owned());
         }
-        if (1..=service.spec.replicas).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
-            return cannot("it also has a volume without a name, which cannot be moved".to_owned());
+        if is_up && (1..=service.spec.replicas).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
+            return cannot("it also has an anonymous volume; give that a name in the Compose file".to_owned());
         }
-        let mut others = service.volumes.keys().flat_map(|name| state.volumes_named(&key.project, name));
-        if let Some(other) =
-            others.find(|v| v.key.node == key.node && !v.external && !v.abandoned && v.locked_until.is_none())
-        {
-            return cannot(format!("it also needs volume `{}`; name both in one command", other.key.name));
+        for need in state.needs(service).iter().filter(|need| is_up && need.tie == Tie::Node) {
+            match state.record_on(&service.key.project, &need.name, key.node).filter(|other| other.is_live()) {
+                Some(other) if other.is_path() || other.external => {
+                    return cannot(format!("it also needs {need}, which cannot be moved"));
+                }
+                Some(other) if volume.locked_until.is_some() && other.locked_until.is_none() => {
+                    return cannot(format!("it also needs {need}; name both in one `ctl volume move`"));
+                }
+                _ => {}
+            }
         }
         match filter::check_node(state, &capacity, &filter::TaskRequirements::on(state, service, to), node) {
-            Ok(()) | Err(Refusal::VolumeElsewhere(_)) => {}
+            Ok(())
+            | Err(Refusal::Data(DataRefusal::Elsewhere(..) | DataRefusal::Ambiguous(_) | DataRefusal::Apart(_))) => {}
             Err(refusal) => return cannot(refusal.to_string()),
         }
     }

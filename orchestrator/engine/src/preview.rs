@@ -5,8 +5,9 @@
 
 use proto_model::assignment::Desired;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, TaskId};
+use proto_model::inventory::Inventory;
 use proto_model::revision::{Time, Wall};
-use proto_model::spec::{DependencyCondition, HealthSpec, RestartPolicy};
+use proto_model::spec::{DependencyCondition, HealthSpec};
 use proto_model::states::ServiceState;
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use super::lease::Leases;
 use super::model::node::CLOSED_GRACE_MS;
 use super::model::{RecoveryStep, Service, Task};
 use super::outcome::{Outcome, Rejection};
+use super::placement::location::is_open;
 use super::plan::{Change, Plan, Unplaced};
 use super::reconcile::{next_deadline, reconcile};
 use super::state::State;
@@ -118,7 +120,7 @@ impl StateCopy<'_> {
                 steps.push(Step { from: self.copy.clone(), plan: plan.clone() });
             }
             let acted = !plan.is_empty() && self.accepted(plan) > 0;
-            let reported = self.simulate_agents();
+            let reported = self.simulate_inventories() | self.simulate_agents();
             if acted || reported {
                 idle = 0;
                 continue;
@@ -163,6 +165,23 @@ impl StateCopy<'_> {
                 ServiceState::Updating | ServiceState::RollingBack | ServiceState::Starting | ServiceState::Deleting
             )
         })
+    }
+
+    /// Simulates nodes answering that they have no more of the project's data than they have reported already.
+    fn simulate_inventories(&mut self) -> bool {
+        let mut answers: BTreeMap<NodeId, Inventory> = BTreeMap::new();
+        let needs = self.copy.services_of(self.project).flat_map(|service| self.copy.needs(service));
+        for need in needs.filter(|need| self.copy.has_inventories() && is_open(&self.copy, self.project, need)) {
+            for node in self.copy.unanswered(&need.name).map(|node| node.info.id) {
+                let last = || self.copy.inventory(node).map(|last| (**last).clone()).unwrap_or_default();
+                answers.entry(node).or_insert_with(last).asked.insert(need.name.clone());
+            }
+        }
+        let has_answers = !answers.is_empty();
+        for (node, inventory) in answers {
+            self.command(Command::ReportInventory { node, inventory: Box::new(inventory) });
+        }
+        has_answers
     }
 
     /// Simulates agents reporting success for their tasks. Returns false if no status changed.
@@ -223,7 +242,7 @@ impl StateCopy<'_> {
         let waits = |s: &Service| {
             s.spec.depends_on.get(&service.key.service).is_some_and(|d| d.condition == DependencyCondition::Completed)
         };
-        service.spec.restart != RestartPolicy::Always && self.copy.services_of(self.project).any(|s| waits(s))
+        !service.spec.restart.never_completes() && self.copy.services_of(self.project).any(|s| waits(s))
     }
 }
 

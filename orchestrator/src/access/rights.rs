@@ -141,6 +141,7 @@ calls! {
         CopyIn               No  No  Yes Own No  No  LeaderStream;
         CopyOut              No  No  Yes Own No  No  LeaderStream;
         CopyVolume           No  No  Yes No  No  No  LeaderStream;
+        TakeOver             No  No  Yes No  No  No  LeaderStream;
         PortForward          No  No  Yes Own No  No  LeaderStream;
     }
     "wherry.v1.Services" {
@@ -153,6 +154,7 @@ calls! {
     "wherry.v1.History" {
         GetUsage             No  No  Yes Own Own No  Leader       GetUsageRequest         |r| Filter(&mut r.project);
         GetPreviousLogs      No  No  Yes Own Own No  Leader       GetPreviousLogsRequest  |r| projects(&r.targets);
+        ListVolumes          No  No  Yes Own Own No  Leader       ListVolumesRequest      |r| Filter(&mut r.project);
     }
     "wherry.v1.Recovery" {
         Backup               No  No  Yes No  No  No  LeaderWatch  BackupRequest           |_| Nothing;

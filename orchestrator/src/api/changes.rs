@@ -47,7 +47,10 @@ impl Api {
         request: v1::ApplyProjectRequest,
     ) -> Result<v1::ApplyProjectResponse, Status> {
         let id = request.request;
-        let (command, notices) = spec::admit(request, &self.present())?;
+        if request.take_over {
+            return Err(super::refusal::wrong_field("take_over", "is only for a plan", "see `Tasks.TakeOver`"));
+        }
+        let (command, notices) = spec::admit(request, &self.present(), call.caller())?;
         let mut response = applied(self.change_anywhere(call, id, command).await?)?;
         response.notices.extend(notices);
         Ok(response)

@@ -7,13 +7,11 @@ use tonic::Status;
 use super::nodes::named;
 use super::{Api, changes};
 use crate::access::CallContext;
-use crate::engine::command::VolumeAction;
 use crate::engine::explain::drain::{Forecast, forecast};
-use crate::engine::model::VolumeKey;
 use crate::engine::{Command, State, rebalance};
 
 impl Api {
-    async fn node_called(&self, name: &str) -> Result<NodeId, Status> {
+    pub(super) async fn node_called(&self, name: &str) -> Result<NodeId, Status> {
         self.read_barrier().await?;
         named(&self.present(), name)
     }
@@ -69,25 +67,6 @@ impl Api {
         self.read_barrier().await?;
         let settings = self.present().settings();
         Ok(v1::ClusterSettings { lost_after_ms: settings.lost_after_ms, auto_rebalance: settings.auto_rebalance })
-    }
-
-    pub(super) async fn act_on_volume(
-        &self,
-        call: &CallContext,
-        request: v1::ChangeVolumeRequest,
-    ) -> Result<v1::ChangeResponse, Status> {
-        let action = match request.action() {
-            v1::VolumeAction::Unspecified => return Err(super::refusal::missing("action")),
-            v1::VolumeAction::Abandon => VolumeAction::Abandon,
-            v1::VolumeAction::Remove => VolumeAction::Remove,
-            v1::VolumeAction::Lock => VolumeAction::Lock,
-            v1::VolumeAction::Unlock => VolumeAction::Unlock,
-            v1::VolumeAction::Move => VolumeAction::MoveTo(self.node_called(&request.to_node).await?),
-        };
-        let project =
-            request.project.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?;
-        let volume = VolumeKey { project, name: request.name, node: self.node_called(&request.node).await? };
-        changes::changed(&self.change(call, request.request, Command::ChangeVolume { volume, action }).await?)
     }
 }
 

@@ -34,6 +34,12 @@ impl History for Api {
         Ok(Response::new(all))
     }
 
+    async fn list_volumes(&self, request: Request<v1::ListVolumesRequest>) -> Answer<v1::ListVolumesResponse> {
+        let request = admit(request)?;
+        self.read_barrier().await?;
+        Ok(Response::new(self.volumes(request).await))
+    }
+
     async fn get_previous_logs(
         &self,
         request: Request<v1::GetPreviousLogsRequest>,

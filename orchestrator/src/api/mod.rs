@@ -28,8 +28,12 @@ mod services;
 mod snapshot;
 mod spec;
 mod streams;
+mod take_over;
 mod views;
+mod volume_changes;
 mod volume_copy;
+mod volume_list;
+mod volume_view;
 mod words;
 
 use proto::id::RequestId;
@@ -184,7 +188,8 @@ impl Control for Api {
     }
 
     async fn plan_project(&self, request: Request<v1::ApplyProjectRequest>) -> Answer<v1::PlanProjectResponse> {
-        self.plan(admit(request)?).await.map(Response::new)
+        let (call, request) = admit_change(request)?;
+        self.plan(&call, request).await.map(Response::new)
     }
 
     async fn resolve_images(&self, request: Request<v1::ResolveImagesRequest>) -> Answer<v1::ResolveImagesResponse> {

@@ -2,10 +2,12 @@
 //!
 //! Reads only this server's State and never proposes.
 
+use crate::access::CallContext;
+use crate::engine::admission::data::compose::after_retirement;
 use proto::id::{ProjectName, ServiceKey, ServiceName};
 use proto::spec::ProjectSpec;
 use proto::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -27,23 +29,34 @@ static PLANNING: Semaphore = Semaphore::const_new(2);
 
 impl Api {
     /// Simulates an apply on a blocking thread, because it scans every task over many reconcile rounds.
-    pub(super) async fn plan(&self, request: v1::ApplyProjectRequest) -> Result<v1::PlanProjectResponse, Status> {
+    pub(super) async fn plan(
+        &self,
+        call: &CallContext,
+        request: v1::ApplyProjectRequest,
+    ) -> Result<v1::PlanProjectResponse, Status> {
         let turn = PLANNING.acquire().await;
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
         let wall = self.clock.wall();
-        let (command, notices) = spec::admit(request, &state)?;
+        let take_over = request.take_over;
+        let (command, notices) = spec::admit(request, &state, call.caller())?;
         let Command::PutProject { spec, .. } = &command else { return Err(errors::unexpected(&"not a project")) };
-        let (project, uploads) = (spec.name.clone(), self.uploads(&state, spec));
+        let (project, mut before) = (spec.name.clone(), self.uploads(&state, spec));
+        let mut compose_node = String::new();
+        if take_over {
+            let (node, inventory) = after_retirement(&state, &project).map_err(Status::failed_precondition)?;
+            before.push(Command::ReportInventory { node, inventory: Box::new(inventory) });
+            compose_node = node.to_string();
+        }
         let foreseen = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            let preview = preview(&state, uploads, command, &project, now, wall);
+            let preview = preview(&state, before, command, &project, now, wall);
             preview.map(|p| (response(&state, &p, &project), p.outcome)).map_err(|r| refusal::rejected(&r, APPLY))
         });
         let (response, outcome) = foreseen.await.map_err(|e| errors::unexpected(&e))??;
         let mut apply = applied(outcome)?;
         apply.notices.extend(notices);
-        Ok(v1::PlanProjectResponse { apply: Some(apply), ..response })
+        Ok(v1::PlanProjectResponse { apply: Some(apply), compose_node, ..response })
     }
 
     /// Empty stand-ins for the blobs that a real apply would upload first.
@@ -63,6 +76,7 @@ fn response(state: &State, preview: &Preview, project: &ProjectName) -> v1::Plan
         differences: differences(state, preview, project),
         unplaced: unplaced(preview, project),
         cut: preview.is_cut,
+        nodes: nodes(&preview.end, project),
         ..v1::PlanProjectResponse::default()
     };
     for (index, step) in preview.steps.iter().enumerate() {
@@ -74,6 +88,15 @@ fn response(state: &State, preview: &Preview, project: &ProjectName) -> v1::Plan
         }
     }
     response
+}
+
+fn nodes(end: &State, project: &ProjectName) -> Vec<v1::PlannedNode> {
+    let tasks = end.services_of(project).flat_map(|service| end.tasks_of(&service.key)).filter(|task| task.is_wanted());
+    let pairs: BTreeSet<_> = tasks.map(|task| (&task.service.service, task.node)).collect();
+    pairs
+        .iter()
+        .map(|(service, node)| v1::PlannedNode { service: service.to_string(), node: node.to_string() })
+        .collect()
 }
 
 fn changes(step: &Step, number: u32, project: &ProjectName) -> Vec<v1::PlannedChange> {

@@ -4,14 +4,14 @@ use proto::assignment::Desired;
 use proto::id::{NodeId, ProjectName};
 use proto::revision::Wall;
 use proto::spec::Reservations;
-use proto::states::VolumeState;
 use proto::v1;
 use tonic::Status;
 
 use super::views::Views;
+use super::volume_view::volume_view;
 use crate::engine::State;
 use crate::engine::explain;
-use crate::engine::model::{Node, Project, Service, Task, Volume};
+use crate::engine::model::{Node, Project, Service, Task};
 use crate::engine::overlay::overlay_nodes;
 use crate::engine::placement::FreeCapacity;
 use crate::engine::slot_set::SlotSet;
@@ -161,31 +161,6 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
         reason: explained.reason,
         labels: node.labels.clone(),
         labels_revision: node.labelled.0,
-    }
-}
-
-fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
-    let slot = volume.key.slot();
-    let word = match (volume.removing, state.is_volume_used(volume)) {
-        (true, _) => VolumeState::Removing,
-        _ if volume.locked_until.is_some() => VolumeState::Locked,
-        _ if volume.abandoned => VolumeState::Abandoned,
-        (false, true) => VolumeState::InUse,
-        (false, false) => VolumeState::Idle,
-    };
-    v1::Volume {
-        project: volume.key.project.to_string(),
-        name: volume.key.name.clone(),
-        node: volume.key.node.to_string(),
-        docker_name: volume.docker_name.clone(),
-        state: word.to_string(),
-        created_at_unix_ms: volume.created_at.0,
-        mounted: state
-            .tasks_on(volume.key.node)
-            .any(|t| !t.is_complete() && state.volumes_of(t).any(|v| v.key == volume.key)),
-        service: slot.as_ref().map(|(service, ..)| service.into()),
-        slot: slot.as_ref().map_or(0, |(_, slot, _)| slot.0),
-        path: slot.map(|(.., path)| path.to_owned()).unwrap_or_default(),
     }
 }
 

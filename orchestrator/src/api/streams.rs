@@ -39,6 +39,7 @@ impl Tasks for Api {
     type CopyInStream = Outputs;
     type CopyOutStream = Outputs;
     type CopyVolumeStream = Outputs;
+    type TakeOverStream = Outputs;
     type PortForwardStream = Outputs;
 
     async fn exec(&self, request: Inputs) -> Answer<Outputs> {
@@ -67,6 +68,10 @@ impl Tasks for Api {
 
     async fn copy_volume(&self, request: Inputs) -> Answer<Outputs> {
         self.open_volume(request).await.map(Response::new)
+    }
+
+    async fn take_over(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_take_over(request).await.map(Response::new)
     }
 
     async fn port_forward(&self, request: Inputs) -> Answer<Outputs> {

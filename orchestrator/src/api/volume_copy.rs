@@ -1,6 +1,8 @@
 //! Opens the stream that reads or replaces a locked volume. Nothing reaches a node before the audit has it.
 
+use crate::access::CallContext;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use proto::id::NodeId;
 use proto::streams::{Action, Input};
@@ -10,7 +12,6 @@ use tonic::{Request, Status, Streaming};
 use super::nodes::named;
 use super::{Api, Flow};
 use crate::access::admit_change;
-use crate::engine::model::VolumeKey;
 use crate::engine::{Command, State, moves};
 
 impl Api {
@@ -18,13 +19,8 @@ impl Api {
         &self,
         request: Request<Streaming<v1::StreamInput>>,
     ) -> Result<Flow<v1::StreamOutput>, Status> {
-        let (metadata, extensions, mut inputs) = request.into_parts();
-        let wrong = || Status::invalid_argument("the first message must be `open`, with `copy_volume`");
-        let Some(Input::Open(open)) = inputs.message().await?.and_then(|first| first.input) else {
-            return Err(wrong());
-        };
-        let (call, open) = admit_change(Request::from_parts(metadata, extensions, open))?;
-        let Some(Action::CopyVolume(copy)) = open.action else { return Err(wrong()) };
+        let (call, action, inputs) = opening(request).await?;
+        let Action::CopyVolume(copy) = action else { return Err(wrong_opening("copy_volume")) };
         let state = self.present();
         let (node, copy) = for_agent(&state, copy)?;
         let host = state.node_name(node);
@@ -37,16 +33,40 @@ impl Api {
     }
 }
 
+/// Reads the first message of a stream that leads to a node instead of a task.
+pub(super) async fn opening(
+    request: Request<Streaming<v1::StreamInput>>,
+) -> Result<(Arc<CallContext>, Action, Streaming<v1::StreamInput>), Status> {
+    let (metadata, extensions, mut inputs) = request.into_parts();
+    let Some(Input::Open(open)) = inputs.message().await?.and_then(|first| first.input) else {
+        return Err(wrong_opening("an action"));
+    };
+    let (call, open) = admit_change(Request::from_parts(metadata, extensions, open))?;
+    Ok((call, open.action.ok_or_else(|| wrong_opening("an action"))?, inputs))
+}
+
+pub(super) fn wrong_opening(expected: &str) -> Status {
+    Status::invalid_argument(format!("the first message must be `open`, with {expected}"))
+}
+
 /// Checks the request, and returns the node to ask and what to tell it.
 fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::CopyVolumeAction), Status> {
     let project = copy.project.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?;
-    let key = VolumeKey { project, name: copy.name.clone(), node: named(state, &copy.node)? };
+    let key = state.key_called(&project, &copy.name, named(state, &copy.node)?);
     let volume = state.volume(&key).filter(|volume| volume.locked_until.is_some());
     let volume = volume.ok_or_else(|| Status::failed_precondition("the volume does not exist, or is not locked"))?;
+    if !copy.write && state.is_missing(volume) {
+        return Err(Status::failed_precondition("the volume is missing: what its node has now is not its data"));
+    }
     let mut node = key.node;
     if copy.write && !copy.to_node.is_empty() {
         node = named(state, &copy.to_node)?;
         moves::can_follow(state, volume, node).map_err(Status::failed_precondition)?;
+    }
+    let is_old = state.node(node).is_some_and(|node| !node.info.features.contains(proto::node::FEATURE_VOLUMES));
+    if copy.write && is_old {
+        let why = format!("the agent of {} cannot verify an archive; upgrade it first", state.node_name(node));
+        return Err(Status::failed_precondition(why));
     }
     let spec = state.services_of(&key.project).find_map(|service| service.volumes.get(&key.name));
     let mut labels: BTreeMap<String, String> = spec.map(|spec| spec.labels.clone()).unwrap_or_default();

@@ -76,6 +76,8 @@ mod tests {
             forwards: Vec::new(),
             verdicts: BTreeMap::new(),
             remove_volumes: Vec::new(),
+            asked_data: Default::default(),
+            hold_volumes: Default::default(),
         }
     }
 

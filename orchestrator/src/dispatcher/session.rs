@@ -1,9 +1,12 @@
 //! One agent's session: after the hello, receives statuses and sends assignments and endpoints until closed or fenced.
 
+use crate::engine::INVENTORIES;
 use proto::convert::required;
 use proto::endpoint::EndpointTable;
+use proto::hello::VOLUMES;
 use proto::hello::{ENDPOINT_CHANGES, has_feature};
 use proto::id::{NodeId, SessionId, TaskId};
+use proto::inventory::Inventory;
 use proto::limits::LEASE_MS;
 use proto::node::{NodeConditions, NodeInfo};
 use proto::revision::Revision;
@@ -14,6 +17,7 @@ use proto::v1::server_message::Message as ToAgent;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::{Stream, StreamExt};
 use tokio_util::sync::CancellationToken;
@@ -54,6 +58,8 @@ struct Session {
     delivery: Mutex<DeliveryState>,
     /// The agent has the feature `ENDPOINT_CHANGES`.
     takes_changes: bool,
+    /// The newest inventory that is not in the log yet. One that a newer one overtakes is dropped.
+    inventory: watch::Sender<Option<v1::DataInventory>>,
     /// Notified when the node's assignment set may have changed or must be resent.
     news: Arc<Notify>,
 }
@@ -75,8 +81,12 @@ pub(super) async fn open(
     let knows_streams = has_feature(hello.hello.as_ref(), proto::hello::STREAMS);
     let knows_images = has_feature(hello.hello.as_ref(), proto::hello::IMAGES);
     let takes_changes = has_feature(hello.hello.as_ref(), ENDPOINT_CHANGES);
-    let key_was_dropped =
-        dispatcher.state.borrow().version() < WIREGUARD && hello.node.iter().any(|n| n.wireguard.is_some());
+    let version = dispatcher.state.borrow().version();
+    let offers = [
+        (WIREGUARD, hello.node.iter().any(|n| n.wireguard.is_some())),
+        (INVENTORIES, has_feature(hello.hello.as_ref(), VOLUMES)),
+    ];
+    let awaited = offers.into_iter().find(|(needed, offered)| *offered && version < *needed);
     let node = greet(&dispatcher, caller, hello).await?;
     let (id, Line { fence, news }) = dispatcher.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
@@ -97,15 +107,17 @@ pub(super) async fn open(
         fence: fence.clone(),
         delivery: Mutex::default(),
         takes_changes,
+        inventory: watch::Sender::new(None),
         news,
     });
-    session.send(ToAgent::Welcome(session.welcome())).await;
+    session.send(ToAgent::Welcome(session.welcome(version))).await;
     if wants_token {
         tokio::spawn(session.clone().offer_token());
     }
-    if key_was_dropped {
-        tokio::spawn(session.clone().end_at_upgrade());
+    if let Some((needed, _)) = awaited {
+        tokio::spawn(session.clone().end_at_upgrade(needed));
     }
+    tokio::spawn(session.clone().log_inventories(session.inventory.subscribe()));
     let (reports, waiting) = mpsc::channel(REPORTS_WAITING);
     tokio::spawn(session.clone().write_changes());
     tokio::spawn(session.clone().log_reports(waiting));
@@ -150,10 +162,11 @@ fn unavailable(error: &ProposeError) -> Status {
 // === impl Session ===
 
 impl Session {
-    fn welcome(&self) -> v1::Welcome {
+    fn welcome(&self, version: u32) -> v1::Welcome {
         let state = self.dispatcher.state.borrow();
         let mut hello = proto::hello::hello(state.cluster(), state.epoch());
         hello.features.push(ENDPOINT_CHANGES.to_owned());
+        hello.features.extend((version >= INVENTORIES).then(|| VOLUMES.to_owned()));
         v1::Welcome { hello: Some(hello), session: self.id.0, lease_ms: LEASE_MS }
     }
 
@@ -237,10 +250,10 @@ impl Session {
         }
     }
 
-    /// Makes the agent say hello again once its WireGuard key can be stored.
-    async fn end_at_upgrade(self: Arc<Self>) {
+    /// Makes the agent say hello again once what it offers can be stored: its WireGuard key, or its inventory.
+    async fn end_at_upgrade(self: Arc<Self>, needed: u32) {
         let mut states = self.dispatcher.state.clone();
-        self.fence.run_until_cancelled(async { states.wait_for(|s| s.version() >= WIREGUARD).await.is_ok() }).await;
+        self.fence.run_until_cancelled(async { states.wait_for(|s| s.version() >= needed).await.is_ok() }).await;
         self.fence.cancel();
     }
 
@@ -319,6 +332,10 @@ impl Session {
                 self.dispatcher.switchboard.answer_images(self.node, answers);
                 return Ok(());
             }
+            FromAgent::Data(inventory) => {
+                self.inventory.send_replace(Some(inventory));
+                return Ok(());
+            }
             // Renewals must not fill the queue while the disk is slow.
             FromAgent::RenewLeases(_) if reports.capacity() < REPORTS_WAITING / 2 => return Ok(()),
             FromAgent::RenewLeases(asked) => Report::Leases(asked),
@@ -351,6 +368,21 @@ impl Session {
         }
     }
 
+    /// Inventories are not acknowledged. If one cannot be committed the session ends, and the next one sends it again.
+    async fn log_inventories(self: Arc<Self>, mut inventories: watch::Receiver<Option<v1::DataInventory>>) {
+        while let Some(Ok(())) = self.fence.run_until_cancelled(inventories.changed()).await {
+            let Some(Ok(inventory)) = inventories.borrow_and_update().clone().map(Inventory::try_from) else {
+                continue;
+            };
+            let is_known =
+                self.dispatcher.state.borrow().inventory(self.node).is_some_and(|known| **known == inventory);
+            let command = Command::ReportInventory { node: self.node, inventory: Box::new(inventory) };
+            if !is_known && !self.propose(command).await {
+                self.fence.cancel();
+            }
+        }
+    }
+
     async fn take_conditions(&self, conditions: v1::NodeConditions) -> Result<(), String> {
         let mut conditions = NodeConditions::try_from(conditions).map_err(|e| e.to_string())?;
         if self.dispatcher.state.borrow().version() < NETWORK_CONDITIONS {
@@ -359,6 +391,9 @@ impl Session {
             conditions.gateway_problem.clear();
             conditions.network_problem.clear();
             conditions.network_repair.clear();
+        }
+        if !self.dispatcher.state.borrow().has_inventories() {
+            conditions.kept_volumes.clear();
         }
         if self.propose(Command::ReportConditions { node: self.node, conditions }).await {
             Ok(())

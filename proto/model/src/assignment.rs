@@ -2,6 +2,7 @@
 //!
 //! A stop is explicit and stays in the set until the agent confirmed it; absence never removes.
 
+use crate::inventory::DataCheck;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -36,6 +37,12 @@ pub struct AssignmentSet {
     pub verdicts: BTreeMap<String, Verdict>,
     /// Docker names of volumes to remove because the operator asked for it.
     pub remove_volumes: Vec<String>,
+    /// Names of volumes and host paths that the node's inventory must answer for.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub asked_data: BTreeSet<String>,
+    /// Docker names of volumes that no task mounts now, and that must survive `docker volume prune`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub hold_volumes: BTreeSet<String>,
 }
 
 impl AssignmentSet {
@@ -136,6 +143,8 @@ pub struct Assignment {
     /// Services of its project that it depends on: it stops before them.
     #[serde(default)]
     pub depends_on: BTreeSet<ServiceName>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_checks: Vec<DataCheck>,
 }
 
 impl Assignment {

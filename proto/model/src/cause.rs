@@ -9,6 +9,14 @@ pub const NOT_PULLED: &str = "cannot be pulled";
 pub const EXITED_WITH: &str = "exited with code ";
 pub const WAITS_FOR_NODE: &str = "waits for node";
 pub const STILL_REGISTERED: &str = "drains once it is out of the load balancing on ";
+pub const STOPPED_FROM_OUTSIDE: &str = "its container was stopped from outside";
+pub const DRIFTED: &str = "something had put a copy in the container's place";
+pub const DATA_BLOCKED: &str = "not started, to protect its data: ";
+
+/// A warning about a container for a sentence. All but that of drift are Docker's words.
+pub fn attributed(warning: &str) -> String {
+    format!("{}{warning}", if warning.starts_with(DRIFTED) { "" } else { "the engine says: " })
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause<'a> {
@@ -23,6 +31,10 @@ pub enum Cause<'a> {
     LostNode,
     /// A stopping task waits for nodes that still send it connections.
     StillRegistered,
+    /// Somebody stopped a container with `restart: unless-stopped`, and it stays stopped.
+    StoppedFromOutside,
+    /// The task's data is missing, or a foreign container writes to it.
+    DataBlocked,
     Other,
 }
 
@@ -34,6 +46,8 @@ impl Cause<'_> {
             None if message.starts_with(POST_START) => Cause::PostStart,
             None if message.starts_with(WAITS_FOR_NODE) => Cause::LostNode,
             None if message.starts_with(STILL_REGISTERED) => Cause::StillRegistered,
+            None if message.starts_with(STOPPED_FROM_OUTSIDE) => Cause::StoppedFromOutside,
+            None if message.starts_with(DATA_BLOCKED) => Cause::DataBlocked,
             None if message.contains(NOT_PULLED) => Cause::ImagePull,
             None => code.map_or(Cause::Other, Cause::Exit),
         }

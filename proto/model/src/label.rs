@@ -26,6 +26,16 @@ pub const SPEC_HASH: &str = "wherry.spec-hash";
 pub const AWAITS_ATTACH: &str = "wherry.awaits-attach";
 /// On an anonymous volume: its mount path in the container.
 pub const PATH: &str = "wherry.path";
+/// On a volume that holds what another one had before a restore or move: the name of that one.
+pub const PREVIOUS_OF: &str = "wherry.previous-of";
+/// On a volume into which an archive is being unpacked: the node's id. Its content is never needed.
+pub const INCOMING: &str = "wherry.incoming";
+/// On a container that never runs and only keeps a volume from being pruned: the node's id.
+pub const HOLDER: &str = "wherry.holder";
+/// The id of the image that the agent created the container from.
+pub const IMAGE: &str = "wherry.image";
+/// The address that the agent gave the container.
+pub const ADDRESS: &str = "wherry.address";
 
 /// The labels of Docker's objects, by their names.
 pub type LabelsByName = BTreeMap<String, BTreeMap<String, String>>;

@@ -14,6 +14,7 @@ pub mod gateway;
 pub mod id;
 pub mod identity;
 pub mod image_name;
+pub mod inventory;
 pub mod join_token;
 pub mod label;
 pub mod limits;

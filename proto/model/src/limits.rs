@@ -114,3 +114,14 @@ pub const REMOVED_NODES_KEPT: usize = 1_000;
 
 /// Maximum size of a join token file, including whitespace. Anything larger is the wrong file.
 pub const JOIN_TOKEN_MAX_BYTES: usize = 4 * 1024;
+/// Bytes that the names of all volumes and host paths of a cluster may take: about 3 000 names. Each node may be asked
+/// for all of them, and its answer is one log entry.
+pub const DATA_NAMES_MAX_BYTES: usize = 256 * 1024;
+/// What each name counts towards `DATA_NAMES_MAX_BYTES` besides its length: the fields beside it in an inventory.
+pub const DATA_NAME_OVERHEAD_BYTES: usize = 64;
+/// Bytes of an inventory for volumes that nobody asked for, about a thousand; and as much again for Compose's containers.
+pub const INVENTORY_EXTRA_MAX_BYTES: usize = 128 * 1024;
+/// Foreign containers that an inventory lists for one volume.
+pub const INVENTORY_USERS_MAX: usize = 8;
+/// Projects and foreign writers that an admin can allow for one volume.
+pub const VOLUME_GRANTS_MAX: usize = 100;

@@ -14,6 +14,8 @@ pub const FEATURE_PREPARE: &str = "prepare";
 pub const FEATURE_FENCE: &str = "fence";
 /// Agent feature: it connects its containers with those of other nodes.
 pub const FEATURE_OVERLAY: &str = "overlay";
+/// Agent feature: it reports an `Inventory`, and honours the checks on a task's data.
+pub const FEATURE_VOLUMES: &str = "volumes";
 /// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.
 pub const FEATURE_ENCRYPT: &str = "encrypt";
 
@@ -57,6 +59,9 @@ pub struct NodeConditions {
     pub strangers: Vec<OrphanedContainer>,
     /// Docker names of volumes it removed on request.
     pub removed_volumes: Vec<String>,
+    /// Docker names of volumes that it was asked to remove and has kept, because a container uses them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_volumes: Vec<String>,
     /// Which disk is full; empty if none is.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub disk_problem: String,

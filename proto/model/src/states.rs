@@ -53,7 +53,11 @@ states! {
     /// Of one slot in a rollout. `Ready` becomes `Done` after the monitor period.
     SlotState { Waits = "waits", Begun = "begun", Ready = "ready", Done = "done", Failed = "failed" }
     /// `Idle`: no task mounts it. `Abandoned`: its service went on without it. `Locked`: it is being copied.
-    VolumeState { InUse = "in-use", Idle = "idle", Removing = "removing", Abandoned = "abandoned", Locked = "locked" }
+    /// `Missing`: its node no longer has it. `Unmanaged`: a node has it, and no project has used it.
+    VolumeState {
+        InUse = "in-use", Idle = "idle", Removing = "removing", Abandoned = "abandoned", Locked = "locked",
+        Missing = "missing", Unmanaged = "unmanaged"
+    }
     /// A server's role in Raft.
     ServerRole { Leader = "leader", Follower = "follower", Learner = "learner" }
     /// As the leader sees it. Other servers answer `Unknown`.

@@ -33,6 +33,8 @@ impl From<&AssignmentSet> for v1::AssignmentSet {
             forwards: list_to(&s.forwards),
             verdicts: s.verdicts.iter().map(|(id, verdict)| (id.clone(), verdict.number())).collect(),
             remove_volumes: s.remove_volumes.clone(),
+            asked_data: texts(&s.asked_data),
+            hold_volumes: texts(&s.hold_volumes),
         }
     }
 }
@@ -58,6 +60,8 @@ impl TryFrom<v1::AssignmentSet> for AssignmentSet {
             forwards: list_from("forwards", w.forwards)?,
             verdicts: collect_all(w.verdicts.into_iter().map(verdict))?,
             remove_volumes: w.remove_volumes,
+            asked_data: w.asked_data.into_iter().collect(),
+            hold_volumes: w.hold_volumes.into_iter().collect(),
         })
     }
 }
@@ -107,6 +111,7 @@ impl From<&Assignment> for v1::Assignment {
             ready_within_ms: Some(a.ready_within_ms),
             fenced: a.fenced,
             depends_on: texts(&a.depends_on),
+            data_checks: list_to(&a.data_checks),
         }
     }
 }
@@ -134,6 +139,7 @@ impl TryFrom<v1::Assignment> for Assignment {
             ready_within_ms: w.ready_within_ms.unwrap_or(UPDATE_DEADLINE_DEFAULT_MS),
             fenced: w.fenced,
             depends_on: parsed_list("depends_on", &w.depends_on)?.into_iter().collect(),
+            data_checks: list_from("data_checks", w.data_checks)?,
         })
     }
 }

@@ -55,6 +55,7 @@ mod mirror;
 mod assignment;
 mod container;
 mod endpoint;
+mod inventory;
 mod node;
 mod route;
 mod spec;

@@ -25,6 +25,7 @@ mirror!(NodeConditions {
     forwards: list,
     strangers: list,
     removed_volumes: same,
+    kept_volumes: same,
     disk_problem: same,
     certificate_problem: same,
     network_problem: same,

@@ -45,6 +45,7 @@ mirror!(ServiceSpec {
     drain_ms: via(drain_to, drain_from),
     drain_fixed: same,
     failover: part,
+    shared_storage: set,
     links: via(links_to, links_from),
     connectivity: message_if,
     routes: list,
@@ -130,8 +131,9 @@ impl From<&RestartPolicy> for v1::RestartPolicy {
     fn from(r: &RestartPolicy) -> Self {
         use v1::restart_policy::{Always, No, OnFailure, Policy};
         let policy = match *r {
-            RestartPolicy::Always => Policy::Always(Always { unless_complete: false }),
-            RestartPolicy::UnlessComplete {} => Policy::Always(Always { unless_complete: true }),
+            RestartPolicy::Always => Policy::Always(Always::default()),
+            RestartPolicy::UnlessComplete {} => Policy::Always(Always { unless_complete: true, ..Always::default() }),
+            RestartPolicy::UnlessStopped {} => Policy::Always(Always { unless_stopped: true, ..Always::default() }),
             RestartPolicy::OnFailure { max } => Policy::OnFailure(OnFailure { max }),
             RestartPolicy::No => Policy::No(No {}),
         };
@@ -145,6 +147,7 @@ impl TryFrom<v1::RestartPolicy> for RestartPolicy {
         use v1::restart_policy::Policy;
         match w.policy {
             Some(Policy::Always(always)) if always.unless_complete => Ok(RestartPolicy::UnlessComplete {}),
+            Some(Policy::Always(always)) if always.unless_stopped => Ok(RestartPolicy::UnlessStopped {}),
             Some(Policy::Always(_)) => Ok(RestartPolicy::Always),
             Some(Policy::OnFailure(on_failure)) => Ok(RestartPolicy::OnFailure { max: on_failure.max }),
             Some(Policy::No(_)) => Ok(RestartPolicy::No),

@@ -81,6 +81,7 @@ fn set() -> AssignmentSet {
         ready_within_ms: 12,
         fenced: true,
         depends_on: ["db".parse().expect("name")].into(),
+        data_checks: Vec::new(),
     };
     AssignmentSet {
         cluster: ClusterId(u64::MAX),
@@ -97,6 +98,8 @@ fn set() -> AssignmentSet {
         forwards: vec![Forward { service: key(), port: port() }],
         verdicts: BTreeMap::from([("c1".to_owned(), Verdict::Keep), ("c2".to_owned(), Verdict::Stop)]),
         remove_volumes: vec!["shop_old".to_owned()],
+        asked_data: Default::default(),
+        hold_volumes: Default::default(),
     }
 }
 
@@ -205,6 +208,7 @@ fn conditions() -> NodeConditions {
         disk_problem: "full".to_owned(),
         certificate_problem: "expires".to_owned(),
         gateway_problem: "port 80 is taken".to_owned(),
+        kept_volumes: Vec::new(),
     }
 }
 
@@ -257,6 +261,7 @@ fn every_variant_survives() {
     for restart in [
         RestartPolicy::Always,
         RestartPolicy::UnlessComplete {},
+        RestartPolicy::UnlessStopped {},
         RestartPolicy::OnFailure { max: 0 },
         RestartPolicy::No,
     ] {

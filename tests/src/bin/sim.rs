@@ -1,5 +1,5 @@
-//! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through that of several
-//! servers, then all through that of a whole cluster.
+//! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
+//! servers and of data, then all through that of a whole cluster.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
 
@@ -7,13 +7,14 @@ use std::process::ExitCode;
 
 use tests::sim::World;
 use tests::sim::council::Council;
+use tests::sim::data::DataWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::trace::Trace;
 
 const USAGE: &str =
-    "sim [--seeds COUNT] [--from SEED] [--threads N] [--keep-going] [--council] | --seed SEED [--trace] [--council]";
-/// Of so many seeds one is run through the simulator of several servers, too.
-const COUNCIL_SHARE: u64 = 5;
+    "sim [--council | --data] ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
+/// Of so many seeds one is run through the simulators of several servers and of data, too.
+const SHARE: u64 = 5;
 
 #[derive(Debug, Default)]
 struct Args {
@@ -24,18 +25,18 @@ struct Args {
     trace: bool,
     keep_going: bool,
     council: bool,
+    data: bool,
 }
 
 fn main() -> ExitCode {
     match parse(std::env::args().skip(1)) {
         Ok(args) => match args.seed {
             Some(seed) if args.council => one::<Council>(seed, args.trace),
+            Some(seed) if args.data => one::<DataWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
-            None => match all::<Council>(&args, args.seeds.div_ceil(COUNCIL_SHARE)) {
-                ExitCode::SUCCESS => all::<World>(&args, args.seeds),
-                broken => broken,
-            },
+            None if args.data => all::<DataWorld>(&args, args.seeds),
+            None => each_simulator(&args),
         },
         Err(problem) => {
             eprintln!("sim: {problem}\nusage: {USAGE}");
@@ -57,6 +58,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--trace" => args.trace = true,
             "--keep-going" => args.keep_going = true,
             "--council" => args.council = true,
+            "--data" => args.data = true,
             other => return Err(format!("`{other}` is not an option")),
         }
     }
@@ -77,6 +79,14 @@ fn one<W: Simulated>(seed: u64, trace: bool) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Stops after the first simulator that breaks a promise.
+fn each_simulator(args: &Args) -> ExitCode {
+    let share = args.seeds.div_ceil(SHARE);
+    let is_kept =
+        all::<Council>(args, share) == ExitCode::SUCCESS && all::<DataWorld>(args, share) == ExitCode::SUCCESS;
+    if is_kept { all::<World>(args, args.seeds) } else { ExitCode::FAILURE }
 }
 
 /// So many seeds.

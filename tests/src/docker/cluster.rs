@@ -53,7 +53,12 @@ impl Cluster {
 
     /// All ask for the name `pi`, and so are `pi`, `pi-2`, `pi-3`. Returns when each has its tunnels.
     pub fn of(count: usize, engines: Engines) -> Cluster {
-        let cluster = Cluster::wired(count, engines);
+        Cluster::wired(count, engines).started()
+    }
+
+    /// Starts all hosts of a cluster that is only wired.
+    pub fn started(self) -> Cluster {
+        let (count, cluster) = (self.hosts.len(), self);
         for at in 0..count {
             cluster.start(at);
             until_true("the node is ready", || {

@@ -155,7 +155,7 @@ impl Dev {
         let mut command = self.command(arguments);
         command.envs(variables.iter().copied());
         let scratch = tempfile::tempdir_in(self.temporary.path()).expect("a temporary directory");
-        run(command, scratch.path(), arguments)
+        run(&mut command, scratch.path(), arguments)
     }
 
     /// A call of `ctl` that the test makes itself, such as one that does not end.
@@ -340,7 +340,7 @@ pub fn program() -> PathBuf {
 
 /// Runs a command to its end. Its output goes through files, so that no daemon it leaves can keep a pipe open.
 #[track_caller]
-pub(crate) fn run(mut command: Command, scratch: &Path, arguments: &[&str]) -> Said {
+pub(crate) fn run(command: &mut Command, scratch: &Path, arguments: &[&str]) -> Said {
     let (out, err) = (scratch.join("out"), scratch.join("err"));
     let open = |path: &Path| File::create(path).expect("a writable directory");
     command.stdin(Stdio::null()).stdout(open(&out)).stderr(open(&err));

@@ -21,6 +21,8 @@ pub struct Host {
     pub net: Netns,
     /// The `wherry` that commands are given to.
     pub program: PathBuf,
+    /// What its agent allows containers.
+    pub allow: &'static str,
 }
 
 /// A running task of a host.
@@ -36,7 +38,7 @@ impl Host {
     pub fn bare(kind: EngineKind) -> Host {
         let engine = PrivateEngine::start(kind);
         let program = program().with_file_name("wherry");
-        Host { net: Netns::named(engine.namespace()), engine, program }
+        Host { net: Netns::named(engine.namespace()), engine, program, allow: "host-network,net-raw" }
     }
 
     /// A cluster of one host.
@@ -55,7 +57,7 @@ impl Host {
     /// `wherry cluster WORDS`, with this host's directory and engine.
     #[track_caller]
     pub fn cluster(&self, words: &[&str]) -> Said {
-        self.ctl(&[&["cluster"], words, &["--dir", &self.path(""), "--allow", "host-network,net-raw"]].concat())
+        self.ctl(&[&["cluster"], words, &["--dir", &self.path(""), "--allow", self.allow]].concat())
     }
 
     /// A path in the directory of Wherry's programs.
@@ -65,8 +67,42 @@ impl Host {
 
     #[track_caller]
     pub fn ctl(&self, words: &[&str]) -> Said {
+        self.run(Command::new("nsenter").arg(self.engine.nsenter()).arg(&self.program).args(words), words)
+    }
+
+    /// Runs a script as an admin on this host would. It has `ctl`, `docker`, and Compose 2 as `docker-compose`.
+    #[track_caller]
+    pub fn sh(&self, script: &str) -> Said {
+        let compose = super::cache().join("wherry-compose");
+        assert!(compose.is_dir(), "there is no {}: run tests/unpack-compose", compose.display());
+        let (ours, rest) = (self.program.parent().expect("a directory"), std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new("nsenter");
-        command.arg(self.engine.nsenter()).arg(&self.program).args(words).current_dir(self.engine.beside());
+        command.arg(self.engine.nsenter()).args(["bash", "-eo", "pipefail", "-c", script]);
+        let said = self.run(command.env("PATH", format!("{}:{}:{rest}", ours.display(), compose.display())), &[script]);
+        Said { out: said.out.trim().to_owned(), ..said }
+    }
+
+    /// The output of a script that must succeed.
+    #[track_caller]
+    pub fn ok(&self, script: &str) -> String {
+        self.sh(script).expect(0).out
+    }
+
+    /// The error output of a script that must be refused with these words.
+    #[track_caller]
+    pub fn refuses(&self, script: &str, words: &str) -> String {
+        let said = self.sh(script);
+        assert!(said.exit == 1 && said.err.contains(words), "{script}: {said:?}");
+        said.err
+    }
+
+    pub fn write(&self, file: &str, text: &str) {
+        std::fs::write(self.engine.beside().join(file), text).expect("a writable directory");
+    }
+
+    #[track_caller]
+    fn run(&self, command: &mut Command, words: &[&str]) -> Said {
+        command.current_dir(self.engine.beside());
         command.env("DOCKER_HOST", self.engine.host()).env("WHERRY_SOCKET", self.path("run/api.sock"));
         command.env("HOME", self.engine.beside()).env("NO_COLOR", "1");
         let scratch = tempfile::tempdir_in(self.engine.beside()).expect("a temporary directory");
@@ -76,7 +112,7 @@ impl Host {
     /// Runs `apply` or `plan` on a manifest.
     #[track_caller]
     pub fn submit(&self, verb: &str, manifest: &str) -> Said {
-        std::fs::write(self.engine.beside().join("project.yaml"), manifest).expect("a writable directory");
+        self.write("project.yaml", manifest);
         self.ctl(&[verb, "-f", "project.yaml"])
     }
 

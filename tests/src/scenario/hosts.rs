@@ -1,7 +1,7 @@
 //! The commands of a script about hosts that come and go.
 
 use orchestrator::engine::command::{Command, VolumeAction};
-use orchestrator::engine::model::VolumeKey;
+use orchestrator::engine::model::{Grantee, VolumeKey};
 use orchestrator::engine::{explain, failover, rebalance};
 use proto::id::NodeId;
 use proto::node::NodeConditions;
@@ -32,10 +32,17 @@ impl World {
                 let conditions = NodeConditions { disk_problem: "no space left".to_owned(), ..Default::default() };
                 Command::ReportConditions { node: self.id(name)?, conditions }
             }
+            ["share", project, name, other, granted] => Command::GrantVolume {
+                project: parse(project)?,
+                name: name.to_owned(),
+                grantee: Grantee::Project(parse(other)?),
+                granted: parse(granted)?,
+            },
             ["volume", project, name, node, ref action @ ..] => {
                 let action = match *action {
                     ["abandon"] => VolumeAction::Abandon,
                     ["remove"] => VolumeAction::Remove,
+                    ["use"] => VolumeAction::Use,
                     ["lock"] => VolumeAction::Lock,
                     ["to", node] => VolumeAction::MoveTo(self.id(node)?),
                     _ => return Err("no such action".to_owned()),

@@ -3,6 +3,7 @@
 //! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts` and `recovery`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
+mod data;
 mod hosts;
 mod recovery;
 mod show;
@@ -32,7 +33,7 @@ const PLANS_MAX: usize = 200;
 
 /// Runs a script; the transcript, or the line that could not be obeyed and why.
 pub fn play(script: &str) -> Result<String, String> {
-    let mut world = World::new();
+    let mut world = World::new(STATE_VERSION);
     let lines: Vec<&str> = script.lines().collect();
     let mut at = 0;
     while at < lines.len() {
@@ -71,7 +72,7 @@ type Done = Result<(), String>;
 // === impl World ===
 
 impl World {
-    fn new() -> World {
+    fn new(version: u32) -> World {
         let ranges = Ranges::default();
         let mut world = World {
             state: State::empty(),
@@ -84,7 +85,7 @@ impl World {
             saved: Default::default(),
         };
         world.command(Command::Bootstrap { cluster: ClusterId(7), ranges });
-        world.command(Command::RaiseVersion { to: STATE_VERSION });
+        world.command(Command::RaiseVersion { to: version });
         world
     }
 
@@ -154,6 +155,9 @@ impl World {
             }
             ["stranger", name, containers @ ..] => self.strangers(name, containers),
             ["content", digest] => self.content(digest),
+            ["format", version] => self.format(parse(version)?),
+            ["inventory", node, names @ ..] => self.inventory(node, names),
+            ["volumes"] => self.volumes(),
             ["deadline"] => self.deadline(),
             ["tasks"] => self.tasks(),
             ["services"] => self.services(),
@@ -221,6 +225,10 @@ impl World {
         };
         for line in block {
             let words: Vec<&str> = line.split_whitespace().collect();
+            if let ["volume", key, options @ ..] = words.as_slice() {
+                spec.volumes.insert((*key).to_owned(), data::volume(options)?);
+                continue;
+            }
             let (name, options) = words.split_first().ok_or("a service needs a name")?;
             let service = service(options)?;
             for mount in &service.container.mounts {

@@ -52,6 +52,7 @@ impl Server {
                 vec![Told::Acknowledged(v1::Acknowledged { number: batch.number })]
             }
             Said::Heartbeat(beat) => vec![Told::Heartbeat(v1::HeartbeatEcho { number: beat.number })],
+            Said::Data(_) => panic!("this server has not offered to take inventories"),
             Said::Conditions(conditions) => {
                 eprintln!("{conditions:?}");
                 Vec::new()
@@ -136,6 +137,7 @@ fn set(node: NodeId, image: &str) -> AssignmentSet {
         ready_within_ms: 120_000,
         fenced: false,
         depends_on: Default::default(),
+        data_checks: Vec::new(),
     };
     let (subnet, gateway) = ("10.233.77.0".parse().unwrap(), "10.233.77.1".parse().unwrap());
     AssignmentSet {
@@ -149,6 +151,8 @@ fn set(node: NodeId, image: &str) -> AssignmentSet {
         forwards: Vec::new(),
         verdicts: BTreeMap::new(),
         remove_volumes: Vec::new(),
+        asked_data: Default::default(),
+        hold_volumes: Default::default(),
     }
 }
 

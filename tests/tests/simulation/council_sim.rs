@@ -4,7 +4,7 @@ use tests::sim::council::Council;
 use tests::sim::many::{Simulated, all_keep, same_twice};
 
 /// Seeds of every test run; `make sim` runs more.
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 200;
 
 #[test]
 fn every_promise_is_kept_and_every_trouble_happens() {

@@ -276,6 +276,7 @@ fn in_docker(loaded: &Loaded, name: &ServiceName) -> Value {
         name: format!("{}-{name}-1", loaded.spec.name),
         assignment: assignment(loaded, name, service),
         volumes: BTreeMap::new(),
+        image_id: String::new(),
     };
     let mut container =
         serde_json::to_value(create_body(&request, &facts()).expect("translated")).expect("serialisable");
@@ -319,6 +320,7 @@ fn assignment(loaded: &Loaded, name: &ServiceName, service: &ServiceSpec) -> Ass
         ready_within_ms: 120_000,
         fenced: false,
         depends_on: Default::default(),
+        data_checks: Vec::new(),
     }
 }
 

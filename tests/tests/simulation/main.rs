@@ -1,6 +1,7 @@
 //! The tests that start no server and open no socket: simulated clusters, scenarios, fuzzing, and Compose keys.
 
 mod council_sim;
+mod data_sim;
 mod fuzz;
 mod keys;
 mod manifests;

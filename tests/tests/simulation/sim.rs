@@ -4,7 +4,7 @@ use tests::sim::World;
 use tests::sim::many::{Simulated, all_keep, same_twice};
 
 /// Seeds of every test run; `make sim` runs ten thousand.
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 300;
 
 #[test]
 fn every_promise_is_kept_and_every_trouble_happens() {

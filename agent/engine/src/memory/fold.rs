@@ -3,7 +3,7 @@
 //! Pure. `task_state` decides the next step. Called by `Memory::fold` for each task.
 
 use proto_model::assignment::{Assignment, AssignmentSet};
-use proto_model::cause::EXITED_WITH;
+use proto_model::cause::{Cause, EXITED_WITH, STOPPED_FROM_OUTSIDE};
 use proto_model::limits::RESTART_BACKOFF_RESET_MS;
 use proto_model::revision::{Time, Wall};
 use proto_model::spec::RestartPolicy;
@@ -18,6 +18,10 @@ use crate::volumes;
 
 /// How many start times are remembered per task, to avoid counting a run twice.
 const COUNTED_KEPT: usize = 2;
+/// How long a task with data waits after somebody has removed its container. An updater creates its copy within that
+/// time, and a container of ours beside the copy would be a second writer.
+const REMOVED_HOLD_MS: u64 = 5_000;
+const REMOVED: &str = "its container was removed from outside";
 
 impl TaskMemory {
     /// Counts a restart whenever the container shows a new start time, whoever started it.
@@ -50,10 +54,15 @@ impl TaskMemory {
 
     pub(super) fn fold_running(&mut self, assignment: &Assignment, observed: &Observed, now: Time, wall: Wall) {
         // A changed restart policy may restart a finished task.
-        self.finished &= stays_stopped(assignment.restart, self.status.failures_in_a_row);
+        let container = current(assignment, observed);
+        let is_left_stopped = self.status.cause() == Cause::StoppedFromOutside
+            && assignment.restart == RestartPolicy::UnlessStopped {}
+            && container.is_some();
+        self.finished &= is_left_stopped || stays_stopped(assignment.restart, self.status.failures_in_a_row);
+        self.drift = observed.of_task(assignment.task).find_map(|c| c.drift).or(self.drift);
         let image_check = self.image_check.clone();
         let at_start = health::effective(&assignment.health, image_check.as_ref()).at_start();
-        match current(assignment, observed) {
+        match container {
             // Keep `die_event_pending`: this observation may predate the `die` event.
             Some(Container { id, state: ContainerState::Running { started_at, .. }, .. }) => {
                 self.seen_running(assignment, (id, *started_at), at_start, now, wall);
@@ -65,10 +74,18 @@ impl TaskMemory {
             Some(_) => {}
             None if matches!(self.status.phase, Phase::Running | Phase::Starting) => {
                 self.die_event_pending = false;
-                let gone = Exit { error: "its container was removed from outside".into(), ..Exit::default() };
+                let gone = Exit { error: REMOVED.into(), ..Exit::default() };
                 self.ended(&gone, assignment.restart, now, wall);
             }
             None => {}
+        }
+        let has_vanished = std::mem::replace(&mut self.has_container, container.is_some()) && container.is_none();
+        if has_vanished && !self.finished && self.writes_data(assignment) {
+            self.retry_at = self.retry_at.max(Some(now.after_ms(REMOVED_HOLD_MS)));
+            self.change(|status| {
+                status.message = REMOVED.to_owned();
+                status.retry_at = status.retry_at.max(Some(Wall(wall.0 + REMOVED_HOLD_MS)));
+            });
         }
     }
 
@@ -150,12 +167,21 @@ impl TaskMemory {
         let before = if lasted { 0 } else { self.status.failures_in_a_row };
         let completed = exit.code == Some(0) && unhealthy_stop_reason.is_none() && policy.completes(exit.by_itself);
         let failures = if completed { 0 } else { before.saturating_add(1) };
-        self.finished = unhealthy_stop_reason.is_none() && stays_stopped(policy, failures);
+        let is_ours = std::mem::take(&mut self.stop_sent) || unhealthy_stop_reason.is_some();
+        let is_left_stopped = policy == RestartPolicy::UnlessStopped {} && exit.on_request && !is_ours;
+        self.finished = is_left_stopped || unhealthy_stop_reason.is_none() && stays_stopped(policy, failures);
         let delay_ms = backoff::restart_ms(failures);
         self.retry_at = (!self.finished && delay_ms > 0).then(|| now.after_ms(delay_ms));
         self.started = None;
         let retry_at = self.retry_at.map(|_| Wall(wall.0 + delay_ms));
-        let message = if completed { String::new() } else { unhealthy_stop_reason.unwrap_or_else(|| cause(exit)) };
+        let message = match unhealthy_stop_reason {
+            Some(reason) => reason,
+            None if completed => String::new(),
+            None if is_left_stopped => {
+                format!("{STOPPED_FROM_OUTSIDE}, and stays so until `docker start` or `ctl start`")
+            }
+            None => cause(exit),
+        };
         self.change(|status| {
             status.phase = Phase::Exited;
             status.health = Health::None;

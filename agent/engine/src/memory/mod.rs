@@ -82,6 +82,15 @@ pub struct TaskMemory {
     /// When the run before this incarnation ended: older log lines are not this one's.
     #[serde(skip)]
     pub previous_end: Option<Wall>,
+    /// The agent itself has asked Docker to stop this run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stop_sent: bool,
+    /// It had a container when last observed, and the agent has not removed that since.
+    #[serde(skip)]
+    pub has_container: bool,
+    /// How somebody's copy of its container differed. Becomes a warning of the container that replaces the copy.
+    #[serde(skip)]
+    pub drift: Option<&'static str>,
     /// The step in flight.
     #[serde(skip)]
     pub busy: Option<Step>,
@@ -145,6 +154,9 @@ pub struct Attempts {
 #[serde(deny_unknown_fields)]
 pub struct VolumeMemory {
     pub removed: bool,
+    /// Docker has refused, because a container mounts it. It is not tried again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refused: bool,
     #[serde(skip)]
     pub attempts: Attempts,
 }
@@ -270,7 +282,7 @@ impl Memory {
             status.message = shortened(message);
         });
         let age_ms = task.started.map_or(0, |started| now.since_ms(started));
-        let writes = assignment.container.written().is_some() || !task.status.volumes.is_empty();
+        let writes = task.writes_data(assignment);
         let may_end = task.history.ever_passed || !writes && is_past_start_deadline(assignment, check, age_ms);
         if task.history.health == Health::Unhealthy && assignment.restart != RestartPolicy::No && may_end {
             task.unhealthy_stop_reason = Some(task.status.message.clone());
@@ -319,6 +331,11 @@ impl TaskMemory {
         TaskMemory { status, ..TaskMemory::default() }
     }
 
+    /// Whether its container writes to a volume, or to a host path that may hold data.
+    pub fn writes_data(&self, assignment: &Assignment) -> bool {
+        assignment.container.written().is_some() || !self.status.volumes.is_empty()
+    }
+
     /// Edits the status, and increments its sequence number if it changed.
     pub fn change(&mut self, edit: impl FnOnce(&mut TaskStatus)) {
         let before = self.status.clone();
@@ -335,6 +352,7 @@ impl TaskMemory {
         self.history = History::default();
         self.started = None;
         self.finished = false;
+        self.stop_sent = false;
         self.change(|status| {
             *status = TaskStatus {
                 incarnation: status.incarnation.saturating_add(1 + gap),
@@ -385,7 +403,15 @@ impl TaskMemory {
                 self.change(|status| status.message = post_start::RUNNING.to_owned());
                 return;
             }
-            Step::Stop { .. } | Step::Remove { .. } | Step::ReadImage | Step::Rename { .. } => return,
+            Step::Stop { container, .. } => {
+                self.stop_sent |= *container == self.status.container_id;
+                return;
+            }
+            Step::Remove { .. } => {
+                self.has_container = false;
+                return;
+            }
+            Step::ReadImage | Step::Rename { .. } => return,
         }
         self.retry_at = None;
     }
@@ -412,7 +438,7 @@ fn is_past_start_deadline(assignment: &Assignment, check: &HealthCheck, age_ms: 
 
 /// Whether the policy leaves a container stopped after `failures` consecutive failures; 0 means that it completed.
 fn stays_stopped(policy: RestartPolicy, failures: u32) -> bool {
-    failures == 0 && policy != RestartPolicy::Always || !policy.starts_again(failures)
+    failures == 0 && !policy.never_completes() || !policy.starts_again(failures)
 }
 
 fn is_zero(count: &u32) -> bool {

@@ -122,6 +122,23 @@ impl ContainerAccess for DockerRuntime {
         self.idle_volume_dir(name, create).await
     }
 
+    async fn plain_volume_dir(&self, name: &str) -> Result<Option<std::path::PathBuf>, RuntimeError> {
+        let volume = self.volume(name).await?.filter(crate::runtime::translate::inventory::is_plain);
+        Ok(volume.map(|volume| volume.mountpoint.into()))
+    }
+
+    async fn retire_compose(
+        &self,
+        project: &str,
+        depends_on: &std::collections::BTreeMap<String, Vec<String>>,
+    ) -> Result<(), RuntimeError> {
+        self.retire(project, depends_on).await
+    }
+
+    async fn restore_compose(&self, project: &str) -> Result<(), RuntimeError> {
+        self.restore(project).await
+    }
+
     async fn read_archive(&self, container: &str, path: &str) -> Result<ByteStream, RuntimeError> {
         let options = Some(DownloadFromContainerOptions { path: path.to_owned() });
         self.call(COPY, Object::Container(container), self.deadlines().look, |docker| async move {

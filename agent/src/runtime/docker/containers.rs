@@ -48,6 +48,7 @@ impl DockerRuntime {
         }
         let made = Box::pin(self.make_bounded(request, facts, body)).await?;
         warnings.extend(made.warnings);
+        self.created().insert(made.id.clone());
         Ok(Created { id: made.id, warnings })
     }
 
@@ -176,6 +177,7 @@ impl DockerRuntime {
             other => other?,
         };
         let v = seen::may_clear_volumes(&inspected);
+        self.created().remove(id);
         loop {
             let options = RemoveContainerOptions { v, force: false, link: false };
             let removed = self
@@ -203,12 +205,20 @@ impl DockerRuntime {
 
     pub(super) async fn inspect_container(&self, id: &str) -> Result<Container, RuntimeError> {
         let inspected = self.look_at(id, self.deadlines().look).await?;
-        let by_itself = self.ended_by_itself(&inspected, self.deadlines().look).await?;
+        let on_request = self.ended_on_request(&inspected, self.deadlines().look).await?;
         let seen = seen::container(&inspected)
             .map_err(|error| RuntimeError::Nonsense { call: INSPECT, cause: error.to_string() })?;
-        let container = Container { state: seen.state.ended(by_itself), ..seen };
+        let container = Container { state: seen.state.ended(on_request), drift: self.drift(&inspected), ..seen };
         self.last_seen().insert(container.id.clone(), container.clone());
         Ok(container)
+    }
+
+    fn created(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.shared.created.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn drift(&self, inspected: &Inspected) -> Option<&'static str> {
+        seen::drift(inspected).filter(|_| !self.created().contains(&inspected.id))
     }
 
     fn last_seen(&self) -> MutexGuard<'_, BTreeMap<String, Container>> {
@@ -286,9 +296,9 @@ impl DockerRuntime {
     async fn completed(self, mut container: Container) -> Result<Option<Container>, RuntimeError> {
         match self.look_at(&container.id, self.deadlines().look_within_list).await {
             Ok(inspected) => {
-                container.volumes = seen::volumes(&inspected);
-                container.state = match self.ended_by_itself(&inspected, self.deadlines().look_within_list).await {
-                    Ok(by_itself) => seen::state(&inspected.state).ended(by_itself),
+                (container.volumes, container.drift) = (seen::volumes(&inspected), self.drift(&inspected));
+                container.state = match self.ended_on_request(&inspected, self.deadlines().look_within_list).await {
+                    Ok(on_request) => seen::state(&inspected.state).ended(on_request),
                     Err(gone @ RuntimeError::Unreachable { .. }) => return Err(gone),
                     Err(error) => ContainerState::Transitional(error.to_string()),
                 }

@@ -1,7 +1,7 @@
 //! Determines whether a container exited on its own or was stopped.
 //!
 //! The exit code does not show it: a graceful stop also gives 0. Docker's recent events do, but are lost when Docker
-//! restarts. An exit without events may be due to a Docker or host shutdown, so it never counts as voluntary.
+//! restarts. An exit without events may be due to a Docker or host shutdown, so it counts as neither.
 
 use super::super::RuntimeError;
 use super::DockerRuntime;
@@ -24,14 +24,18 @@ const ENDS_MAX: usize = 1_000;
 /// Signals that are not stop requests, unless one is the container's configured stop signal.
 const HARMLESS: [(&str, &str); 5] = [("1", "HUP"), ("10", "USR1"), ("12", "USR2"), ("18", "CONT"), ("28", "WINCH")];
 
-/// Cached results of `ended_by_itself`, by container id and exit time.
-pub(super) type Ends = BTreeMap<(String, String), bool>;
+/// Cached results of `ended_on_request`, by container id and exit time.
+pub(super) type Ends = BTreeMap<(String, String), Option<bool>>;
 
 impl DockerRuntime {
-    /// Whether the container exited with 0 without having been asked to stop.
-    pub(super) async fn ended_by_itself(&self, seen: &Inspected, limit: Duration) -> Result<bool, RuntimeError> {
-        if seen.state.status != "exited" || seen.state.exit_code != 0 {
-            return Ok(false);
+    /// Whether somebody asked Docker to stop the container; `None` if it has not exited, or nothing tells.
+    pub(super) async fn ended_on_request(
+        &self,
+        seen: &Inspected,
+        limit: Duration,
+    ) -> Result<Option<bool>, RuntimeError> {
+        if seen.state.status != "exited" {
+            return Ok(None);
         }
         let key = (seen.id.clone(), seen.state.finished_at.clone());
         let known = self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
@@ -39,16 +43,16 @@ impl DockerRuntime {
             return Ok(known);
         }
         let (Some(began), Some(ended)) = (when::parse(&seen.state.started_at), when::parse(&key.1)) else {
-            return Ok(false);
+            return Ok(None);
         };
         let own = seen.config.stop_signal.as_deref().unwrap_or_default();
-        let by_itself = self.events_tell(&seen.id, own, began, ended, limit).await?;
+        let on_request = self.events_tell(&seen.id, own, began, ended, limit).await?;
         let mut ends = self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner);
         if ends.len() >= ENDS_MAX {
             ends.clear();
         }
-        ends.insert(key, by_itself);
-        Ok(by_itself)
+        ends.insert(key, on_request);
+        Ok(on_request)
     }
 
     async fn events_tell(
@@ -58,7 +62,7 @@ impl DockerRuntime {
         began: Wall,
         ended: Wall,
         limit: Duration,
-    ) -> Result<bool, RuntimeError> {
+    ) -> Result<Option<bool>, RuntimeError> {
         let filters = HashMap::from([
             ("type".to_owned(), vec!["container".to_owned()]),
             ("container".to_owned(), vec![id.to_owned()]),
@@ -74,12 +78,12 @@ impl DockerRuntime {
             let mut events = docker.events(Some(options)).boxed();
             while let Some(event) = events.next().await {
                 match event? {
-                    event if event.action.as_deref() == Some("die") => return Ok(true),
-                    event if asks_to_end(&event, stop_signal) => return Ok(false),
+                    event if event.action.as_deref() == Some("die") => return Ok(Some(false)),
+                    event if asks_to_end(&event, stop_signal) => return Ok(Some(true)),
                     _ => {}
                 }
             }
-            Ok(false)
+            Ok(None)
         })
         .await
     }

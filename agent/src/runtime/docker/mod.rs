@@ -5,13 +5,16 @@
 
 mod access;
 mod build;
+mod compose;
 mod containers;
 mod ends;
 mod events;
 mod exec;
 pub mod failure;
 mod hijack;
+mod holders;
 mod images;
+mod inventory;
 mod logs;
 mod network;
 mod plain;
@@ -22,8 +25,8 @@ pub(super) use build::silent;
 
 use super::translate;
 use super::{
-    Container, ContainerRuntime, ContainerState, CreateRequest, Created, EngineInfo, ExecOutcome, Hint, Identity,
-    ImageInfo, LogChunk, LogQuery, RuntimeError,
+    Container, ContainerRuntime, ContainerState, CreateRequest, Created, DataHint, EngineInfo, ExecOutcome, Hint,
+    Identity, ImageInfo, LogChunk, LogQuery, RuntimeError, Scope,
 };
 use async_trait::async_trait;
 use bollard::errors::Error;
@@ -31,7 +34,9 @@ use bollard::{API_DEFAULT_VERSION, Docker};
 use failure::Object;
 use futures_util::stream::BoxStream;
 use proto::assignment::NodeNetwork;
+use proto::inventory::Inventory;
 use proto::needs::Permission;
+use proto::revision::Wall;
 use proto::spec::{ContainerSpec, Hook};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -105,6 +110,12 @@ struct Shared {
     ends: Mutex<ends::Ends>,
     /// The containers of the last list, and those inspected since.
     last_seen: Mutex<BTreeMap<String, Container>>,
+    /// Containers that this process has created, and that are therefore no copies, whatever Docker shows of them.
+    created: Mutex<BTreeSet<String>>,
+    /// Held while holders are created or a volume is removed: Docker creates a missing volume for a new container.
+    volume_changes: tokio::sync::Mutex<()>,
+    /// Host paths whose file system has not answered yet.
+    stalled_paths: Mutex<BTreeSet<String>>,
     /// Containers that an operator is attached to.
     attached: tokio::sync::watch::Sender<BTreeSet<String>>,
 }
@@ -138,6 +149,9 @@ impl DockerRuntime {
                 logs_without_end: Mutex::new(None),
                 ends: Mutex::default(),
                 last_seen: Mutex::default(),
+                created: Mutex::default(),
+                volume_changes: Default::default(),
+                stalled_paths: Mutex::default(),
                 attached: Default::default(),
             }),
         }
@@ -325,7 +339,26 @@ impl ContainerRuntime for DockerRuntime {
         self.volumes_of(cluster).await
     }
 
+    async fn inventory(
+        &self,
+        identity: &Identity,
+        asked: &BTreeSet<String>,
+        scope: Scope,
+    ) -> Result<Inventory, RuntimeError> {
+        self.take_inventory(identity, asked, scope).await
+    }
+    async fn data_hints(&self) -> Result<BoxStream<'static, DataHint>, RuntimeError> {
+        self.data_events().await
+    }
+    async fn hold_volumes(&self, identity: &Identity, names: &BTreeSet<String>) -> Result<(), RuntimeError> {
+        let _alone = self.shared.volume_changes.lock().await;
+        self.keep_holders(identity, names).await
+    }
+    async fn clear_unfinished_copies(&self, identity: &Identity, before: Wall) -> Result<(), RuntimeError> {
+        self.clear_incoming(identity, before).await
+    }
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        let _alone = self.shared.volume_changes.lock().await;
         self.volume_gone(name).await
     }
 }

@@ -8,19 +8,59 @@ use bollard::query_parameters::ListVolumesOptions;
 use proto::id::ClusterId;
 use proto::label::{self, LabelsByName};
 
+use super::super::Identity;
+use super::super::translate::inventory::is_plain;
 use super::DockerRuntime;
 use super::failure::Object;
 use crate::runtime::RuntimeError;
-use crate::runtime::translate::seen::is_anonymous_volume;
+use bollard::models::Volume;
+use proto::inventory::is_generated_name;
+use proto::revision::Wall;
 
 const OPEN: &str = "open a volume";
 
 impl DockerRuntime {
-    pub(super) async fn volumes_of(&self, cluster: ClusterId) -> Result<LabelsByName, RuntimeError> {
+    pub(super) async fn all_volumes(&self) -> Result<Vec<Volume>, RuntimeError> {
         let list = |docker: bollard::Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
-        let found = self.call("list volumes", Object::Engine, self.deadlines().make, list).await?.volumes;
-        let cluster = cluster.to_string();
-        let named = found.into_iter().flatten().filter(|volume| !is_anonymous_volume(&volume.name)).map(|volume| {
+        Ok(self.call("list volumes", Object::Engine, self.deadlines().make, list).await?.volumes.unwrap_or_default())
+    }
+
+    /// `None` if it does not exist.
+    pub(super) async fn volume(&self, name: &str) -> Result<Option<Volume>, RuntimeError> {
+        let inspect = |docker: bollard::Docker| async move { docker.inspect_volume(name).await };
+        match self.call("inspect a volume", Object::Volume(name), self.deadlines().look, inspect).await {
+            Err(RuntimeError::NotFound { .. }) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    /// Removes the volumes into which archives were unpacked before `before`, whose names end with that time; and the
+    /// directories `_data.wherry-N` that earlier releases used for the same.
+    pub(super) async fn clear_incoming(&self, identity: &Identity, before: Wall) -> Result<(), RuntimeError> {
+        let (node, mut homes) = (identity.node.to_string(), Vec::new());
+        for volume in self.all_volumes().await?.iter().filter(|volume| is_plain(volume) && !volume.labels.is_empty()) {
+            let begun = volume.name.rsplit('-').next().and_then(|ms| ms.parse().ok()).map(Wall);
+            if volume.labels.get(label::INCOMING) == Some(&node) && begun.is_some_and(|begun| begun < before) {
+                self.volume_gone(&volume.name).await?;
+            } else {
+                homes.extend(std::path::Path::new(&volume.mountpoint).parent().map(PathBuf::from));
+            }
+        }
+        let clear = move || {
+            let entries = homes.into_iter().filter_map(|home| std::fs::read_dir(home).ok()).flatten().flatten();
+            for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("_data.wherry-")) {
+                if let Err(error) = std::fs::remove_dir_all(entry.path()) {
+                    tracing::warn!(%error, path = %entry.path().display(), "cannot remove an unfinished copy of a volume");
+                }
+            }
+        };
+        let _ = tokio::task::spawn_blocking(clear).await;
+        Ok(())
+    }
+
+    pub(super) async fn volumes_of(&self, cluster: ClusterId) -> Result<LabelsByName, RuntimeError> {
+        let (found, cluster) = (self.all_volumes().await?, cluster.to_string());
+        let named = found.into_iter().filter(|volume| !is_generated_name(&volume.name)).map(|volume| {
             let is_ours = volume.labels.get(label::CLUSTER) == Some(&cluster);
             (volume.name, if is_ours { volume.labels.into_iter().collect() } else { BTreeMap::new() })
         });
@@ -45,7 +85,7 @@ impl DockerRuntime {
                 .await
         };
         let volume = self.call(OPEN, Object::Volume(name), self.deadlines().make, open).await?;
-        if volume.driver != "local" || !volume.options.is_empty() {
+        if !is_plain(&volume) {
             let cause = format!("`{name}` has a driver or driver options; copy it with the tools of its storage");
             return Err(RuntimeError::Refused { call: OPEN, cause });
         }

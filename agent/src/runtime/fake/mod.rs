@@ -9,11 +9,13 @@ use super::{
     Container, ContainerRuntime, CreateRequest, Created, EngineInfo, ExecOutcome, Hint, Identity, ImageInfo, LogChunk,
     LogQuery, RuntimeError,
 };
+use super::{DataHint, Scope};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use proto::assignment::NodeNetwork;
 use proto::id::TaskId;
+use proto::inventory::{Found, Inventory, is_path};
 use proto::revision::Wall;
 use proto::spec::ContainerSpec;
 use std::collections::BTreeSet;
@@ -22,6 +24,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use world::World;
+
+const DATA_HINT_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "named as in `ContainerRuntime`")]
@@ -347,6 +351,20 @@ impl ContainerRuntime for FakeRuntime {
             None => stream::empty().boxed(),
         };
         Ok(stream::iter(there).chain(coming).map(Ok).boxed())
+    }
+
+    /// Every host path exists and is empty. Not recorded as a call, since it comes at any time.
+    async fn inventory(&self, _: &Identity, asked: &BTreeSet<String>, _: Scope) -> Result<Inventory, RuntimeError> {
+        let paths = asked.iter().filter(|name| is_path(name)).map(|path| (path, true));
+        let world = self.world();
+        let found = world.volumes.iter().map(|name| (name, false)).chain(paths);
+        let found = found.map(|(name, is_empty)| (name.clone(), Found { is_empty, ..Found::default() })).collect();
+        Ok(Inventory { asked: asked.clone(), found, ..Inventory::default() })
+    }
+
+    async fn data_hints(&self) -> Result<BoxStream<'static, DataHint>, RuntimeError> {
+        let ticks = stream::repeat(()).then(|()| tokio::time::sleep(DATA_HINT_EVERY));
+        Ok(ticks.map(|()| DataHint::Any).boxed())
     }
 
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {

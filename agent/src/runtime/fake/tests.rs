@@ -47,7 +47,9 @@ fn request(slot: u8) -> CreateRequest {
             ready_within_ms: 120_000,
             fenced: false,
             depends_on: Default::default(),
+            data_checks: Vec::new(),
         },
+        image_id: String::new(),
     }
 }
 
@@ -82,6 +84,7 @@ async fn a_life() {
         oom_killed: true,
         error: String::new(),
         by_itself: false,
+        on_request: false,
     });
     assert_eq!(fake.list(&identity(1)).await.unwrap()[0].state, ended);
     assert_eq!(fake.list(&identity(2)).await.unwrap(), []);

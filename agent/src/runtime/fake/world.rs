@@ -288,6 +288,7 @@ impl World {
             oom_killed,
             error: String::new(),
             by_itself,
+            on_request: false,
         });
         if oom_killed {
             self.hint(id, "oom");
@@ -336,6 +337,7 @@ fn seen(id: &str, container: &FakeContainer) -> Container {
         spec_hash: assignment.spec_hash.clone(),
         volumes: volumes(&container.request),
         state: container.state.clone(),
+        drift: None,
     }
 }
 

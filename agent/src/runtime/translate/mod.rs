@@ -3,7 +3,9 @@
 //! Pure: no Docker calls, files or clock. Called by `docker`.
 
 pub mod abilities;
+pub mod compose;
 pub mod image;
+pub mod inventory;
 mod isolation;
 mod kernel;
 mod mounts;
@@ -151,7 +153,9 @@ fn labels(request: &CreateRequest) -> HashMap<String, String> {
     ];
     let theirs = a.container.labels.iter().filter(|(k, _)| !k.starts_with("wherry."));
     let theirs = theirs.map(|(k, v)| (k.clone(), v.clone()));
-    theirs.chain(ours.into_iter().map(|(k, v)| (k.to_owned(), v))).collect()
+    let image = Some((label::IMAGE, request.image_id.clone())).filter(|(_, id)| !id.is_empty());
+    let address = a.own_address().map(|address| (label::ADDRESS, address.to_string()));
+    theirs.chain(ours.into_iter().chain(image).chain(address).map(|(k, v)| (k.to_owned(), v))).collect()
 }
 
 /// The manifest's `hostname`, or else `SERVICE-SLOT` with the service name truncated to fit.

@@ -7,6 +7,7 @@ use super::super::{Container, ContainerState, Exit};
 use super::when;
 use bollard::models::{ContainerInspectResponse, ContainerSummary};
 use proto::id::{ServiceKey, Slot, TaskId};
+use proto::inventory::is_generated_name;
 use proto::label;
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
@@ -24,6 +25,27 @@ pub struct Inspected {
     pub image: String,
     pub mounts: Vec<MountPoint>,
     pub host_config: HostConfig,
+    pub network_settings: NetworkSettings,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NetworkSettings {
+    pub networks: Option<HashMap<String, Endpoint>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Endpoint {
+    #[serde(rename = "IPAMConfig")]
+    pub ipam_config: Option<FixedAddress>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct FixedAddress {
+    #[serde(rename = "IPv4Address")]
+    pub ipv4_address: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -36,6 +58,10 @@ pub struct MountPoint {
     pub name: String,
     /// The path in the container.
     pub destination: String,
+    /// The path on the host.
+    pub source: String,
+    #[serde(rename = "RW")]
+    pub writable: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -89,12 +115,22 @@ pub struct Listed {
     /// Each has a leading slash.
     pub names: Option<Vec<String>>,
     pub labels: Option<HashMap<String, String>>,
+    /// `created`, `running`, `exited`, ...
+    pub state: String,
+    /// Unix time in seconds.
+    pub created: i64,
+    pub mounts: Option<Vec<MountPoint>>,
 }
 
 impl From<ContainerInspectResponse> for Inspected {
     fn from(full: ContainerInspectResponse) -> Inspected {
         let state = full.state.unwrap_or_default();
         let config = full.config.unwrap_or_default();
+        let networks = full.network_settings.and_then(|settings| settings.networks);
+        let endpoint = |(name, full): (String, bollard::models::EndpointSettings)| {
+            let ipam_config = full.ipam_config.map(|fixed| FixedAddress { ipv4_address: fixed.ipv4_address });
+            (name, Endpoint { ipam_config })
+        };
         Inspected {
             id: full.id.unwrap_or_default(),
             name: full.name.unwrap_or_default(),
@@ -111,6 +147,7 @@ impl From<ContainerInspectResponse> for Inspected {
             image: full.image.unwrap_or_default(),
             mounts: full.mounts.unwrap_or_default().into_iter().map(MountPoint::from).collect(),
             host_config: full.host_config.map(HostConfig::from).unwrap_or_default(),
+            network_settings: NetworkSettings { networks: networks.map(|all| all.into_iter().map(endpoint).collect()) },
         }
     }
 }
@@ -129,13 +166,40 @@ impl From<bollard::models::MountPoint> for MountPoint {
             kind: full.typ.unwrap_or_default(),
             name: full.name.unwrap_or_default(),
             destination: full.destination.unwrap_or_default(),
+            source: full.source.unwrap_or_default(),
+            writable: full.rw.unwrap_or(true),
         }
     }
 }
 
 impl From<ContainerSummary> for Listed {
     fn from(full: ContainerSummary) -> Listed {
-        Listed { id: full.id.unwrap_or_default(), names: full.names, labels: full.labels }
+        Listed {
+            id: full.id.unwrap_or_default(),
+            names: full.names,
+            labels: full.labels,
+            state: full.state.map(|state| state.to_string()).unwrap_or_default(),
+            created: full.created.unwrap_or_default(),
+            mounts: full.mounts.map(|mounts| mounts.into_iter().map(MountPoint::from).collect()),
+        }
+    }
+}
+
+impl Listed {
+    /// Its own name. Links give a container further names, which have a slash inside.
+    pub fn name(&self) -> &str {
+        let mut names = self.names.iter().flatten().map(|name| name.trim_start_matches('/'));
+        names.find(|name| !name.contains('/')).unwrap_or_default()
+    }
+
+    /// Empty if it has no such label.
+    pub fn label(&self, key: &str) -> &str {
+        self.labels.as_ref().and_then(|labels| labels.get(key)).map_or("", String::as_str)
+    }
+
+    /// Unknown states count as running.
+    pub fn is_running(&self) -> bool {
+        !matches!(self.state.as_str(), "created" | "exited" | "dead" | "removing")
     }
 }
 
@@ -186,6 +250,7 @@ fn parse_labels(
         generation: read(labels, label::GENERATION)?,
         spec_hash: labels.get(label::SPEC_HASH).cloned().unwrap_or_default(),
         volumes: BTreeMap::new(),
+        drift: None,
         state,
     })
 }
@@ -204,6 +269,7 @@ pub fn state(state: &State) -> ContainerState {
             oom_killed: state.oom_killed,
             error: state.error.clone(),
             by_itself: false,
+            on_request: false,
         }),
         "dead" => ContainerState::Dead,
         word => ContainerState::Transitional(word.to_owned()),
@@ -216,6 +282,17 @@ pub fn container(inspected: &Inspected) -> Result<Container, LabelError> {
     let labels = inspected.config.labels.as_ref().unwrap_or(&none);
     let seen = identify(&inspected.id, &inspected.name, labels, state(&inspected.state))?;
     Ok(Container { volumes: volumes(inspected), ..seen })
+}
+
+/// How a container differs from what its labels say the agent created. Updaters copy the labels to a new container.
+pub fn drift(inspected: &Inspected) -> Option<&'static str> {
+    let label = |key| inspected.config.labels.as_ref()?.get(key);
+    let endpoints = inspected.network_settings.networks.iter().flat_map(HashMap::values);
+    let mut addresses = endpoints.filter_map(|endpoint| endpoint.ipam_config.as_ref()?.ipv4_address.as_ref());
+    if label(label::IMAGE).is_some_and(|image| *image != inspected.image) {
+        return Some("ran another image");
+    }
+    label(label::ADDRESS).filter(|wanted| addresses.all(|own| own != *wanted)).map(|_| "lacked the task's address")
 }
 
 /// The container's volumes: container path to Docker volume name.
@@ -235,12 +312,7 @@ pub fn logs_without_end(inspected: &Inspected) -> bool {
 pub fn may_clear_volumes(inspected: &Inspected) -> bool {
     let memory = inspected.host_config.tmpfs.iter().flatten().map(|(path, _)| path.trim_end_matches('/'));
     let memory: Vec<&str> = memory.collect();
-    volumes(inspected).iter().all(|(path, name)| !is_anonymous_volume(name) || memory.contains(&path.as_str()))
-}
-
-/// Whether Docker chose the name.
-pub fn is_anonymous_volume(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit())
+    volumes(inspected).iter().all(|(path, name)| !is_generated_name(name) || memory.contains(&path.as_str()))
 }
 
 #[cfg(test)]
@@ -303,6 +375,7 @@ mod tests {
                     oom_killed: true,
                     error: "x".to_owned(),
                     by_itself: false,
+                    on_request: false,
                 }),
             ),
             (r#"{"Status":"dead"}"#, ContainerState::Dead),

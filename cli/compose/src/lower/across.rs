@@ -154,7 +154,7 @@ fn waits(cx: &mut Context<'_>, services: &mut [Service]) {
                     cx.problem(*at, message, "write `condition: service_started`, or a health check");
                 }
                 DependencyCondition::Completed
-                    if other.restart_at.is_some() && other.spec.restart == RestartPolicy::Always =>
+                    if other.restart_at.is_some() && other.spec.restart.never_completes() =>
                 {
                     let message = format!("`{}` waits for `{name}` to complete, which restarts always", service.name);
                     cx.problem(*at, message, &format!("write `restart: \"no\"` or `restart: on-failure` in `{name}`"));

@@ -1,9 +1,12 @@
 //! Splits up a service's `x-wherry`, the settings that Compose lacks, for other modules to parse. Called by `service`.
 
-use proto_model::spec::{Failover, OnLost};
+use proto_model::spec::{Failover, Mount, OnLost};
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use super::keys;
 use crate::context::{Context, Field, Fields};
+use crate::tree::shorten;
 
 #[derive(Default)]
 pub struct Extension<'a> {
@@ -14,6 +17,7 @@ pub struct Extension<'a> {
     /// Rollout settings in addition to `update_config`.
     pub update: Option<Field<'a>>,
     pub failover: Failover,
+    pub shared_storage: Option<Field<'a>>,
 }
 
 pub fn extension<'a>(cx: &mut Context<'_>, service: &mut Fields<'a>) -> Extension<'a> {
@@ -28,6 +32,7 @@ pub fn extension<'a>(cx: &mut Context<'_>, service: &mut Fields<'a>) -> Extensio
         http: keys.take("http"),
         drain: keys.take("drain"),
         update: keys.take("update"),
+        shared_storage: keys.take("shared_storage"),
         failover,
     };
     keys.finish(cx, keys::X_WHERRY);
@@ -41,4 +46,22 @@ fn on_lost(cx: &mut Context<'_>, field: &Field<'_>) -> Option<OnLost> {
         "fence" => Ok(OnLost::Fence),
         _ => Err("write `replace`, `wait` or `fence`".to_owned()),
     })
+}
+
+/// Lowers `shared_storage`. Each entry must mean one of the service's mounts, so that a typing error is noticed.
+pub fn shared_storage(cx: &mut Context<'_>, field: &Field<'_>, mounts: &[Mount]) -> BTreeSet<String> {
+    let mut shared = BTreeSet::new();
+    for (text, at) in cx.text_list(field).unwrap_or_default() {
+        let means = |mount: &Mount| {
+            let is_above = |path: &str| text.starts_with('/') && Path::new(path).starts_with(&text);
+            mount.volume() == Some(&text) || mount.host_path().is_some_and(is_above)
+        };
+        if mounts.iter().any(means) {
+            shared.insert(text);
+        } else {
+            let message = format!("`{}`: the service does not mount `{}`", field.path, shorten(&text));
+            cx.problem(at, message, "write the name of one of its volumes, or the absolute path of a host directory");
+        }
+    }
+    shared
 }

@@ -34,13 +34,7 @@ fn short(cx: &mut Context<'_>, field: &Field<'_>) -> Option<RestartPolicy> {
     match (word, max) {
         ("no", None) => Some(RestartPolicy::No),
         ("always", None) => Some(RestartPolicy::Always),
-        ("unless-stopped", None) => {
-            cx.notice(
-                field.at,
-                "`restart: unless-stopped` is taken as `always`: a service is stopped by `ctl scale` or `ctl delete`",
-            );
-            Some(RestartPolicy::Always)
-        }
+        ("unless-stopped", None) => Some(RestartPolicy::UnlessStopped {}),
         ("on-failure", None) => Some(RestartPolicy::OnFailure { max: 0 }),
         ("on-failure", Some(max)) if max.parse::<u32>().is_ok() => {
             Some(RestartPolicy::OnFailure { max: max.parse().ok()? })
@@ -77,14 +71,15 @@ pub fn policy(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(RestartPolicy,
     let policy = match condition {
         "none" | "no" => RestartPolicy::No,
         "on-failure" => return Some((RestartPolicy::OnFailure { max: max.unwrap_or(0) }, field.at)),
-        "any" | "always" | "unless-stopped" => RestartPolicy::Always,
+        "any" | "always" => RestartPolicy::Always,
+        "unless-stopped" => RestartPolicy::UnlessStopped {},
         _ => {
             let message = format!("`{}.condition`: expected none, on-failure or any", field.path);
             cx.problem(field.at, message, "write one of them");
             return None;
         }
     };
-    if let (Some(attempts), RestartPolicy::Always) = (&attempts, policy) {
+    if let Some(attempts) = attempts.as_ref().filter(|_| policy.never_completes()) {
         let text = format!(
             "`{}` has no effect without `condition: on-failure`: restarts continue with backoff",
             attempts.path

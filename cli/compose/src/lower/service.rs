@@ -76,12 +76,16 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         drain_ms: drain_ms.unwrap_or(DRAIN_DEFAULT_MS),
         drain_fixed: drain_ms == Some(DRAIN_DEFAULT_MS),
         failover: own.failover,
+        shared_storage: Default::default(),
         routes: Vec::new(),
         links: naming::links(cx, &mut keys, declared),
         connectivity: Some(Connectivity { endpoint_mode: deploy.endpoint_mode, networks: joined.settings }),
         networks: joined.names.keys().cloned().collect(),
         aliases: joined.names.into_iter().filter(|(_, aliases)| !aliases.is_empty()).collect(),
     };
+    if let Some(field) = &own.shared_storage {
+        spec.shared_storage = extension::shared_storage(cx, field, &spec.container.mounts);
+    }
     spec.routes = own.http.map(|field| routes::routes(cx, &field, &spec, declared)).unwrap_or_default();
     update::say_forced(cx, deploy.updates.start_first_at, &spec);
     let dependencies = depends_on.into_iter().map(|(name, (_, at))| (name, at)).collect();

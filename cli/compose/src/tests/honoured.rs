@@ -217,7 +217,7 @@ fn restart_policies() {
     check("", "/restart", json!({"unless_complete": {}}));
     check("restart: no", "/restart", json!("no"));
     check("restart: \"no\"", "/restart", json!("no"));
-    check("restart: unless-stopped", "/restart", json!("always"));
+    check("restart: unless-stopped", "/restart", json!({"unless_stopped": {}}));
     check("restart: on-failure", "/restart", json!({"on_failure": {"max": 0}}));
     check("restart: on-failure:5", "/restart", json!({"on_failure": {"max": 5}}));
 }
@@ -425,7 +425,6 @@ fn notices_say_what_is_otherwise() {
     assert_eq!(
         notices(&loaded(&manifest)),
         "compose.yaml:1:1: `version` has no meaning any more and can be removed\n\
-         compose.yaml:5:5: `restart: unless-stopped` is taken as `always`: a service is stopped by `ctl scale` or `ctl delete`\n\
          compose.yaml:6:13: `services.web.links` has no effect: there is no service `db`\n\
          compose.yaml:7:5: `attach` has no meaning on a cluster: use `ctl logs -f`\n\
          compose.yaml:8:5: `develop` is read by Compose only: files are not watched\n\

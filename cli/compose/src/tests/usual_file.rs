@@ -55,5 +55,5 @@ secrets: {db_password: {environment: SET}}
     );
     assert_eq!(got["services"]["app"]["container"]["image"], json!("blog-app"));
     assert_eq!(got["services"]["app"]["container"]["labels"], json!({"tier": "back"}));
-    assert_eq!(loaded.notices.len(), 1, "{}", notices(&loaded));
+    assert_eq!(notices(&loaded), "");
 }

@@ -15,8 +15,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 use tokio_util::io::ReaderStream;
 
-use super::choice::{ChosenVolume, choose};
-use crate::args::{VolumeChoice, VolumeFileArgs, VolumeMoveArgs};
+use super::choice::{ChosenVolume, choose, inventory};
+use crate::args::{VolumeChoice, VolumeFileArgs, VolumeMoveArgs, VolumeRestoreArgs};
 use crate::client::streams::TaskStream;
 use crate::command::delete::confirm;
 use crate::command::readiness::WaitGoal;
@@ -24,6 +24,7 @@ use crate::command::wait::{self, WaitOutcome};
 use crate::console::{self, EndSignals};
 use crate::exit::{Exit, Failure};
 use crate::name::thing;
+use crate::output::volumes;
 use crate::session::Session;
 use crate::time::now_ms;
 
@@ -41,6 +42,7 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Resu
             Failure::usage(format!("`{}` is not a plain file", args.file.display())).hint("name one, such as data.tar")
         );
     }
+    readable(&chosen[0].client.snapshot("", 0).await?, &chosen[0])?;
     agree(session, args.choice.yes, &format!("Stop the tasks of {} for the backup?", chosen[0].title))?;
     let (partial, unwritable) = (format!("{}.{}.part", path.display(), std::process::id()), trouble("write", &path));
     let mut file =
@@ -52,7 +54,7 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Resu
         }
         file.flush().await.and(file.sync_all().await).map_err(&unwritable)
     };
-    let saved = locked(session, &chosen, copy)
+    let saved = locked(session, &chosen, "", copy)
         .await
         .and_then(|goals| std::fs::rename(&partial, &path).map(|()| goals).map_err(&unwritable));
     let goals = saved.inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
@@ -60,60 +62,132 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Resu
     until_running(session, goals).await
 }
 
-pub(super) async fn restore(session: &mut Session, args: &VolumeFileArgs) -> Result<Exit, Failure> {
-    let unreadable = trouble("read", &args.file);
+pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> Result<Exit, Failure> {
+    let VolumeFileArgs { choice, file: path } = &args.archive;
+    let unreadable = trouble("read", path);
     let mut file =
-        ReaderStream::with_capacity(File::open(session.dir.join(&args.file)).await.map_err(&unreadable)?, CHUNK_BYTES);
-    let chosen = [choose(session, &args.choice, true).await?];
-    agree(session, args.choice.yes, &format!("Stop the tasks of {} and replace all its data?", chosen[0].title))?;
-    let copy =
-        async { write(open(&chosen[0], true, "").await?, async || file.try_next().await.map_err(&unreadable)).await };
-    let goals = locked(session, &chosen, copy).await?;
-    session.terminal.line(&format!("{} is restored from {}", chosen[0].title, args.file.display()))?;
+        ReaderStream::with_capacity(File::open(session.dir.join(path)).await.map_err(&unreadable)?, CHUNK_BYTES);
+    let chosen = [choose(session, choice, true).await?];
+    let ChosenVolume { client, volume, title } = &chosen[0];
+    let snapshot = client.snapshot("", 0).await?;
+    let to = args.to.as_deref().map(|name| target(name, &snapshot)).transpose()?.filter(|to| to.id != volume.node);
+    let (to_node, onto) = to.map_or_else(Default::default, |to| (to.id, format!(" onto {}", to.hostname)));
+    if to_node.is_empty() {
+        reachable(&snapshot, &chosen[0])
+            .map_err(|failure| failure.hint("restore it onto another node with --to NODE"))?;
+    }
+    agree(session, choice.yes, &format!("Stop the tasks of {title}, and restore it{onto} from {}?", path.display()))?;
+    let mut previous = Vec::new();
+    let copy = async {
+        let next = async || file.try_next().await.map_err(&unreadable);
+        previous.extend(write(open(&chosen[0], true, &to_node).await?, next).await?);
+        if !to_node.is_empty() {
+            client.change_volume(volume, VolumeAction::Move, &to_node).await?;
+        }
+        Ok(())
+    };
+    let goals = locked(session, &chosen, &to_node, copy).await?;
+    if to_node.is_empty() && volume.state() == Some(VolumeState::Missing) {
+        // Accepts a volume that something else had created again. If there was none, this is needless and may be refused.
+        let _ = client.change_volume(volume, VolumeAction::Use, "").await;
+    }
+    session.terminal.line(&format!("{title} is restored{onto} from {}", path.display()))?;
+    say_previous(session, &previous);
     until_running(session, goals).await
 }
 
 pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Result<Exit, Failure> {
-    let snapshot = session.client().await?.snapshot("", 0).await?;
-    let node = thing::node(&args.to, &snapshot)?;
-    let to = node.info.clone().unwrap_or_default();
-    if node.state() != Some(NodeState::Ready) {
-        return Err(Failure::refused(format!("{} is {}", to.hostname, node.state)).hint("name a node that is ready"));
-    }
+    let (snapshot, _) = inventory(&session.client().await?, "", false).await?;
+    let to = target(&args.to, &snapshot)?;
     let mut chosen = Vec::new();
     for volume in args.volumes.iter().cloned() {
         let one = choose(session, &VolumeChoice { volume, node: None, yes: true }, true).await?;
-        let (project, name) = (&one.volume.project, &one.volume.name);
         if one.volume.node == to.id {
-            session.terminal.line(&format!("{project}/{name} is on {} already", to.hostname))?;
-        } else if snapshot.volumes.iter().any(|v| (&v.project, &v.name, &v.node) == (project, name, &to.id)) {
-            let remove =
-                format!("`{} volume remove {project}/{name} --node {}` deletes it", session.ctl(), to.hostname);
-            return Err(
-                Failure::refused(format!("{} has an earlier copy of {project}/{name}", to.hostname)).hint(remove)
-            );
-        } else {
-            chosen.push(one);
+            session.terminal.line(&format!("{} is on {} already", volumes::title(&one.volume), to.hostname))?;
+            continue;
         }
+        readable(&snapshot, &one)?;
+        if snapshot.volumes.iter().any(|v| v.docker_name == one.volume.docker_name && v.node == to.id) {
+            let (host, name) = (&to.hostname, &one.volume.docker_name);
+            session
+                .terminal
+                .notes([format!("{host} has another copy of `{name}`; its content is kept under a new name")]);
+        }
+        chosen.push(one);
     }
+    check_together(&snapshot, &chosen)?;
     agree(session, args.yes || chosen.is_empty(), &format!("Stop their tasks and move them to {}?", to.hostname))?;
+    let mut previous = Vec::new();
     let copy = async {
         for one in &chosen {
             let (mut source, target) = (open(one, false, "").await?, open(one, true, &to.id).await?);
             let next =
                 async || Ok(if let Output::Data(data) = source.output.next().await? { Some(data) } else { None });
-            write(target, next).await?;
+            previous.extend(write(target, next).await?);
         }
         for one in &chosen {
             one.client.change_volume(&one.volume, VolumeAction::Move, &to.id).await?;
         }
         Ok(())
     };
-    let goals = locked(session, &chosen, copy).await?;
+    let goals = locked(session, &chosen, &to.id, copy).await?;
     for one in &chosen {
         session.terminal.line(&format!("{} has moved to {}; the old copy is kept", one.title, to.hostname))?;
     }
+    say_previous(session, &previous);
     until_running(session, goals).await
+}
+
+/// The node that a volume is to go to.
+fn target(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, Failure> {
+    let node = thing::node(name, snapshot)?;
+    let info = node.info.clone().unwrap_or_default();
+    match node.state() {
+        Some(NodeState::Ready) => Ok(info),
+        _ => Err(Failure::refused(format!("{} is {}", info.hostname, node.state)).hint("name a node that is ready")),
+    }
+}
+
+fn is_lost(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
+    thing::node(&volume.node, snapshot).is_ok_and(|node| node.state() == Some(NodeState::Down))
+}
+
+fn reachable(snapshot: &v1::Snapshot, one: &ChosenVolume) -> Result<(), Failure> {
+    match is_lost(snapshot, &one.volume) {
+        true => Err(Failure::refused(format!("volume {} cannot be reached: its node is lost", one.title))),
+        false => Ok(()),
+    }
+}
+
+fn readable(snapshot: &v1::Snapshot, one: &ChosenVolume) -> Result<(), Failure> {
+    if one.volume.state() == Some(VolumeState::Missing) {
+        let failure = Failure::refused(format!("volume {} is missing, so there is nothing to copy", one.title));
+        return Err(failure.hint("`ctl volume list` shows whether there is another copy"));
+    }
+    reachable(snapshot, one)
+}
+
+/// The server refuses to part a service from one of its volumes too, but only after the tasks have stopped.
+fn check_together(snapshot: &v1::Snapshot, chosen: &[ChosenVolume]) -> Result<(), Failure> {
+    let is_chosen = |v: &v1::Volume| chosen.iter().any(|one| one.volume.docker_name == v.docker_name);
+    let services =
+        Vec::from_iter(chosen.iter().flat_map(|one| one.volume.services.iter().map(|s| (s, &one.volume.node))));
+    for other in snapshot.volumes.iter().filter(|v| !is_chosen(v) && !v.kept && v.service.is_none()) {
+        if let Some(service) = other.services.iter().find(|service| services.contains(&(service, &other.node))) {
+            let failure = Failure::refused(format!("{service} also needs volume {}", volumes::title(other)));
+            return Err(failure.hint("name both in one command"));
+        }
+    }
+    Ok(())
+}
+
+fn say_previous(session: &mut Session, names: &[String]) {
+    let ctl = session.ctl();
+    session.terminal.notes(names.iter().map(|name| {
+        format!(
+            "the previous content is kept in volume `{name}`, its only copy; `{ctl} volume remove {name}` deletes it"
+        )
+    }));
 }
 
 fn agree(session: &mut Session, yes: bool, question: &str) -> Result<(), Failure> {
@@ -130,10 +204,11 @@ async fn open(one: &ChosenVolume, write: bool, to_node: &str) -> Result<TaskStre
     one.client.open_volume(copy).await
 }
 
+/// Returns the name of the volume in which the node keeps the previous content, if there was any.
 async fn write(
     mut target: TaskStream,
     mut next: impl AsyncFnMut() -> Result<Option<prost::bytes::Bytes>, Failure>,
-) -> Result<(), Failure> {
+) -> Result<Option<String>, Failure> {
     let send = async {
         // If the stream has ended, its output says why.
         while let Some(data) = next().await?
@@ -142,31 +217,39 @@ async fn write(
         let _ = target.input.send(Input::Eof(true)).await;
         Ok(())
     };
-    tokio::try_join!(send, target.output.next()).map(drop)
+    let ((), answer) = tokio::try_join!(send, target.output.next())?;
+    Ok(if let Output::Data(name) = answer { Some(String::from_utf8_lossy(&name).into_owned()) } else { None })
 }
 
-/// Runs `work` while the volumes are locked and their tasks have stopped. Returns what ran before.
+/// Runs `work` while the volumes are locked and their tasks have stopped. Returns what ran before. `to_node`
+/// is empty unless they move.
 async fn locked(
     session: &mut Session,
     volumes: &[ChosenVolume],
+    to_node: &str,
     work: impl Future<Output = Result<(), Failure>>,
 ) -> Result<Vec<WaitGoal>, Failure> {
     let Some(client) = volumes.first().map(|one| &one.client) else { return Ok(Vec::new()) };
     let goals = running_services(&client.snapshot("", 0).await?, volumes);
-    let any = async |holds: fn(&v1::Volume) -> bool| {
+    let any = async |holds: fn(&v1::Snapshot, &v1::Volume) -> bool| {
         let key = |v: &v1::Volume| (v.docker_name.clone(), v.node.clone());
-        let all = client.snapshot("", 0).await?.volumes;
-        Ok::<_, Failure>(all.iter().any(|v| holds(v) && volumes.iter().any(|one| key(&one.volume) == key(v))))
+        let now = client.snapshot("", 0).await?;
+        Ok::<_, Failure>(
+            now.volumes.iter().any(|v| holds(&now, v) && volumes.iter().any(|one| key(&one.volume) == key(v))),
+        )
     };
-    if any(|v| v.state == VolumeState::Locked.as_str()).await? {
+    if any(|_, v| v.state == VolumeState::Locked.as_str()).await? {
         return Err(Failure::refused("the volume is being copied already")
             .hint("wait for that; a lock that was left behind ends within 30 s"));
     }
+    refuse_foreign_users(&inventory(client, "", false).await?.0, volumes, to_node)?;
     let mut signals = EndSignals::catch()?;
     let stopped = async {
-        change_all(volumes, VolumeAction::Lock).await?;
+        for one in volumes {
+            one.client.change_volume(&one.volume, VolumeAction::Lock, to_node).await?;
+        }
         session.terminal.say("stopping the tasks that have the volume; they start again afterwards");
-        while any(|v| v.mounted).await? {
+        while any(|now, v| v.mounted && !is_lost(now, v)).await? {
             sleep(LOOK_EVERY).await;
         }
         Box::pin(work).await
@@ -181,9 +264,36 @@ async fn locked(
     ended.map(|()| goals)
 }
 
+/// The node refuses to copy such a volume too, but only after the tasks have stopped.
+fn refuse_foreign_users(snapshot: &v1::Snapshot, volumes: &[ChosenVolume], to_node: &str) -> Result<(), Failure> {
+    let is_copied = |v: &&v1::Volume| {
+        let is_it = |own: &v1::Volume| own.docker_name == v.docker_name && (own.node == v.node || to_node == v.node);
+        volumes.iter().any(|one| is_it(&one.volume)) && !is_lost(snapshot, v)
+    };
+    for volume in snapshot.volumes.iter().filter(is_copied) {
+        if let Some(user) = volume.foreign_users.iter().find(|user| user.running) {
+            let (name, host) = (&volume.docker_name, volumes::host(snapshot, volume));
+            let failure =
+                Failure::refused(format!("the container `{}` on {host} runs with volume `{name}`", user.name));
+            return Err(failure.hint("stop that container first; nothing was changed"));
+        }
+    }
+    Ok(())
+}
+
 fn running_services(snapshot: &v1::Snapshot, volumes: &[ChosenVolume]) -> Vec<WaitGoal> {
     let of_project = |project: &v1::Project| {
-        let running = snapshot.services.iter().filter(|s| s.state() == Some(ServiceState::Running) && !s.one_off);
+        // A service whose node is lost, or whose volume is missing, runs again after a restore.
+        let mounts = |s: &v1::Service| {
+            let name = s.key.as_ref().map(crate::name::full).unwrap_or_default();
+            let is_blocked = |v: &v1::Volume| is_lost(snapshot, v) || v.state() == Some(VolumeState::Missing);
+            matches!(volumes, [one] if one.volume.services.contains(&name) && is_blocked(&one.volume))
+                && snapshot.volumes.iter().filter(|v| v.services.contains(&name) && is_blocked(v)).count() == 1
+        };
+        let is_due = |s: &v1::Service| {
+            s.state() == Some(ServiceState::Running) || s.state() == Some(ServiceState::Failed) && mounts(s)
+        };
+        let running = snapshot.services.iter().filter(|s| is_due(s) && !s.one_off);
         let own = running
             .filter_map(|s| Some((s.key.clone().filter(|key| key.project == project.name)?.service, s.replicas)));
         WaitGoal { project: project.name.clone(), services: own.collect(), ..WaitGoal::default() }

@@ -1,58 +1,51 @@
-//! `ctl volume`: lists volumes, and gives a copy up or removes it. `copy` backs up, restores and moves.
+//! `ctl volume`: `list` shows what nodes have, `copy` backs up, restores and moves, and `decide` does the rest.
 
 mod choice;
 mod copy;
+mod decide;
 
-use proto::v1::VolumeAction;
+use proto::v1::VolumeAction::{AllowWriter, DenyWriter, Share, Unshare};
 
-use super::delete::confirm;
-use crate::args::{GetArgs, Kind, VolumeChoice, VolumeCommand};
+use crate::args::{Format, InProject, Kind, Output, VolumeCommand};
 use crate::exit::{Exit, Failure};
+use crate::output::volumes;
 use crate::session::Session;
-use choice::{ChosenVolume, choose};
 
 pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<Exit, Failure> {
     match command {
-        VolumeCommand::List { scope, output } => {
-            let (kind, scope, output) = (Kind::Volumes, scope.clone(), *output);
-            let all = GetArgs {
-                kind,
-                name: None,
-                scope,
-                output,
-                watch: false,
-                quiet: false,
-                stale: false,
-                since: None,
-                limit: None,
-                after: None,
-            };
-            super::get::run(session, &all).await
-        }
+        VolumeCommand::List { scope, output } => list(session, scope, *output).await,
         VolumeCommand::Backup(args) => copy::backup(session, args).await,
         VolumeCommand::Restore(args) => copy::restore(session, args).await,
         VolumeCommand::Move(args) => copy::relocate(session, args).await,
-        VolumeCommand::Abandon(choice) => {
-            let effect = "its services start on another node without its data, and stay there if the node returns";
-            change(session, choice, VolumeAction::Abandon, effect).await
+        VolumeCommand::Use(args) => decide::use_copy(session, args).await,
+        VolumeCommand::Abandon(choice) => decide::abandon(session, choice).await,
+        VolumeCommand::Remove(args) => decide::remove(session, args).await,
+        VolumeCommand::Share(args) => {
+            decide::grant(session, &args.volume, if args.revoke { Unshare } else { Share }, &args.project).await
         }
-        VolumeCommand::Remove(choice) => {
-            change(session, choice, VolumeAction::Remove, "its node deletes it with all its data").await
+        VolumeCommand::AllowWriter(args) => {
+            decide::grant(session, &args.volume, if args.revoke { DenyWriter } else { AllowWriter }, &args.container)
+                .await
         }
     }
 }
 
-async fn change(
-    session: &mut Session,
-    choice: &VolumeChoice,
-    action: VolumeAction,
-    effect: &str,
-) -> Result<Exit, Failure> {
-    let ChosenVolume { client, volume, title } = choose(session, choice, action != VolumeAction::Remove).await?;
-    if !choice.yes && !confirm(session, &format!("{title}: {effect}. Go on?"), "nothing was changed")? {
-        return Ok(Exit::Refused);
+async fn list(session: &mut Session, scope: &InProject, output: Output) -> Result<Exit, Failure> {
+    let (client, project) = (session.client().await?, scope.project.as_deref().unwrap_or_default());
+    let (snapshot, problems) = choice::inventory(&client, project, output.format != Format::Name).await?;
+    if !project.is_empty() && snapshot.projects.is_empty() && snapshot.volumes.is_empty() {
+        return Err(crate::name::not_found("project", project).hint("see `ctl get projects`"));
     }
-    client.change_volume(&volume, action, "").await?;
-    session.terminal.line(&format!("{title}: {effect}"))?;
+    session.terminal.server_notes(&problems);
+    let text = match output.format {
+        Format::Table | Format::Wide if snapshot.volumes.is_empty() => {
+            session.terminal.say("there are no volumes");
+            return Ok(Exit::Done);
+        }
+        Format::Table => volumes::table(&snapshot, false).render(session.terminal.width),
+        Format::Wide => volumes::table(&snapshot, true).render(None),
+        _ => super::get::render(Kind::Volumes, &snapshot, output, None),
+    };
+    session.terminal.print(&text)?;
     Ok(Exit::Done)
 }

@@ -208,6 +208,16 @@ pub struct Volume {
     docker_name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     created_at: Option<String>,
+    owner: String,
+    /// Services as PROJECT/SERVICE, then the names of other containers.
+    used_by: Vec<String>,
+    shared_with: Vec<String>,
+    allowed_writers: Vec<String>,
+    /// A lower bound if `size_is_partial`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    size_is_partial: bool,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -432,12 +442,18 @@ impl From<&v1::Server> for Server {
 impl From<&v1::Volume> for Volume {
     fn from(v: &v1::Volume) -> Volume {
         Volume {
-            name: format!("{}/{}", v.project, v.name),
+            name: super::volumes::title(v),
             state: v.state.clone(),
             project: v.project.clone(),
             volume: v.name.clone(),
             node: v.node.clone(),
             docker_name: v.docker_name.clone(),
+            owner: v.owner.clone(),
+            used_by: v.services.iter().chain(v.foreign_users.iter().map(|user| &user.name)).cloned().collect(),
+            shared_with: v.shared_with.clone(),
+            allowed_writers: v.allowed_writers.clone(),
+            size_bytes: v.size.map(|size| size.bytes),
+            size_is_partial: v.size.is_some_and(|size| size.partial),
             created_at: rfc3339(v.created_at_unix_ms),
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! Does not check whether any node can run it; that is left to placement and reported by `ctl why`.
 
+pub mod data;
 pub(crate) mod failover;
 pub mod labels;
 pub(crate) mod recovered_volumes;

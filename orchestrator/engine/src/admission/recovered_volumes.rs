@@ -20,7 +20,8 @@ fn single_volumes(spec: &ProjectSpec) -> impl Iterator<Item = &String> {
 
 /// Refuses a volume of which adoption found several copies, and none in use.
 pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
-    for name in state.recovery().into_iter().flat_map(|_| single_volumes(spec)) {
+    // `data` has this rule since `INVENTORIES`.
+    for name in state.recovery().filter(|_| !state.has_inventories()).into_iter().flat_map(|_| single_volumes(spec)) {
         let copies = Vec::from_iter(state.volumes_named(&spec.name, name).filter(|v| !v.abandoned && !v.removing));
         if copies.len() > 1 && !copies.iter().any(|copy| state.is_volume_used(copy)) {
             let nodes = Vec::from_iter(copies.iter().map(|copy| state.node_name(copy.key.node))).join(" and ");
@@ -40,6 +41,7 @@ pub(crate) fn notices(state: &State, spec: &ProjectSpec) -> Vec<String> {
     }
     single_volumes(spec)
         .filter(|name| state.volumes_named(&spec.name, name).next().is_none())
+        .filter(|name| state.found_on(&spec.volumes[*name].name_in_docker(&spec.name, name)).next().is_none())
         .map(|name| format!("volume `{name}` starts empty; its data may be on {missing}, missing since the restore"))
         .collect()
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::command::{Command, Enrolling, Steer, VolumeAction};
 use crate::model::gateway::GatewayChange;
-use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant, RecoveryStep};
+use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant, Grantee, RecoveryStep};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -169,6 +169,9 @@ fn what(command: &Command) -> Option<What> {
                 VolumeAction::Remove => "remove",
                 VolumeAction::Lock => "lock",
                 VolumeAction::Unlock => "unlock",
+                VolumeAction::Use => "use",
+                VolumeAction::UseEmpty => "use, empty",
+                VolumeAction::ForceRemove => "remove, forced",
                 VolumeAction::MoveTo(node) => &format!("move to node {node}"),
             };
             about(
@@ -177,6 +180,15 @@ fn what(command: &Command) -> Option<What> {
                 format!("volume/{}", volume.name),
                 format!("on node {}: {action}", volume.node),
             )
+        }
+        Command::GrantVolume { project, name, grantee, granted } => {
+            let detail = match (grantee, granted) {
+                (Grantee::Project(other), true) => format!("share with {other}"),
+                (Grantee::Project(other), false) => format!("no longer share with {other}"),
+                (Grantee::Writer(container), true) => format!("allow the writer {container}"),
+                (Grantee::Writer(container), false) => format!("no longer allow the writer {container}"),
+            };
+            about("ChangeVolume", project.as_str(), format!("volume/{name}"), detail)
         }
         Command::Recover { step } => {
             let call = match step {
@@ -199,6 +211,7 @@ fn what(command: &Command) -> Option<What> {
         | Command::RegisterNode { .. }
         | Command::ReportStatuses { .. }
         | Command::ReportConditions { .. }
+        | Command::ReportInventory { .. }
         | Command::SettleImage { .. }
         | Command::ApplyPlan { .. }
         | Command::FoundAuthority { .. } => None,

@@ -50,6 +50,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
             state.record(forward.service.to_string(), "port-problem", forward.problem.clone());
         }
     }
+    super::volume::keep_refused(state, id, &conditions.kept_volumes);
     let mut node = (*known).clone();
     node.conditions = conditions.clone();
     state.nodes.insert(id, Arc::new(node));

@@ -29,8 +29,17 @@ pub(super) fn change(state: &mut State, name: &ProjectName, services: &Names, ac
     let unchanged = Outcome::Project { revision, release, changed: false, services: Vec::new(), notices: Vec::new() };
     match action {
         LifecycleAction::Stop => switch(state, name, &named, Lifecycle::Stopped, unchanged),
-        LifecycleAction::Start => start_with_dependencies(state, name, named, unchanged),
+        LifecycleAction::Start => {
+            let outcome = start_with_dependencies(state, name, named.clone(), unchanged);
+            start_containers(state, name, &named, outcome)
+        }
         LifecycleAction::Restart => {
+            let keys = Vec::from_iter(named.iter().map(|service| key(name, service)));
+            let mut tasks = keys.iter().flat_map(|key| state.tasks_of(key));
+            if let Some(why) = tasks.find_map(|task| crate::admission::data::blocked_restart(state, task)) {
+                return Outcome::Rejected(Rejection::WrongState(why));
+            }
+            drop(tasks);
             let origin = Origin::Restarted { services: named.iter().cloned().collect() };
             let made = NewRelease { spec: (**project.spec()).clone(), origin, notices: Vec::new() };
             let outcome = admit_and_put(state, Some(&project), made);
@@ -53,6 +62,17 @@ pub(super) fn start_with_dependencies(
     }
     names.retain(|name| state.service(&key(project, name)).is_some_and(|service| service.is_stopped()));
     switch(state, project, &names, Lifecycle::Started, outcome)
+}
+
+/// Replaces the tasks of these services whose containers somebody has stopped, unless `outcome` is a refusal.
+pub(super) fn start_containers(state: &mut State, project: &ProjectName, names: &Names, outcome: Outcome) -> Outcome {
+    if state.has_inventories() && matches!(outcome, Outcome::Project { .. }) {
+        let services = state.services_of(project).filter(|service| names.contains(&service.key.service));
+        let tasks = services.flat_map(|service| state.tasks_of(&service.key));
+        let stopped = tasks.filter(|task| task.is_stopped_from_outside()).cloned().collect();
+        super::volume::replace_tasks(state, stopped, "an operator starts its service");
+    }
+    outcome
 }
 
 fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle, mut outcome: Outcome) -> Outcome {

@@ -149,6 +149,10 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::NoteMismatch { id, index } => server::note_mismatch(state, *id, *index),
         Command::NoteLeader { id } => failover::note_leader(state, *id),
         Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),
+        Command::ReportInventory { node, inventory } => volume::report_inventory(state, *node, inventory),
+        Command::GrantVolume { project, name, grantee, granted } => {
+            volume::grant(state, project, name, grantee, *granted)
+        }
     }
 }
 
@@ -158,7 +162,11 @@ fn raise_version(state: &mut State, to: u32) -> Outcome {
         return Outcome::Rejected(Rejection::TooNew { needed: to, present: STATE_VERSION });
     }
     let changed = to > state.version;
+    let had_inventories = state.has_inventories();
     state.version = state.version.max(to);
+    if state.has_inventories() && !had_inventories {
+        volume::migrate(state);
+    }
     done(state, changed)
 }
 

@@ -102,10 +102,11 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     }
     let lost: Vec<VolumeKey> = state.volumes.keys().filter(|key| key.node == id).cloned().collect();
     for key in &lost {
-        state.volumes.remove(key);
+        super::volume::forget(state, key);
         let message = format!("it was on node {name}, which was removed");
-        state.record(format!("{}/{}", key.project, key.name), "volume-lost", message);
+        state.record(key.title(), "volume-lost", message);
     }
+    state.inventories.remove(&id);
     state.identities.remove(&Subject::Agent(id));
     state.revoked_nodes.remove(&id);
     state.nodes.remove(&id);
@@ -114,7 +115,7 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     }
     state.removed_nodes.push_back(id);
     state.record(name, "node-removed", format!("node {id} was removed with {count} tasks"));
-    let volumes = lost.iter().map(|key| format!("{}/{}", key.project, key.name)).collect();
+    let volumes = lost.iter().map(VolumeKey::title).collect();
     Outcome::NodeRemoved { revision: state.revision, tasks: count, volumes }
 }
 

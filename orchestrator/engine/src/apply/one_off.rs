@@ -108,7 +108,6 @@ pub(super) fn mark_placed(state: &mut State, service: &Service) {
 pub(super) fn remove_volumes(state: &mut State, key: &ServiceKey) {
     let own = state.volumes().filter(|volume| volume.key.slot().is_some_and(|(service, ..)| service == *key));
     for volume in own.cloned().collect::<Vec<_>>() {
-        let volume = Volume { removing: true, modified: state.revision, ..(*volume).clone() };
-        state.volumes.insert(volume.key.clone(), Arc::new(volume));
+        state.insert_volume(Volume { removing: true, modified: state.revision, ..(*volume).clone() });
     }
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{Refused, failover, rollout, volume};
-use crate::model::{Brake, Node, Reachability, Service, Task, Volume, VolumeKey};
+use crate::model::{Brake, Node, Reachability, Service, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::placement;
 use crate::plan::{Change, Plan, Planned, Requires};
@@ -117,7 +117,6 @@ fn create_task(
         // `make_mut` clones the node only once per plan, however many tasks it gets.
         Arc::make_mut(host).last_host = last_host;
     }
-    create_volumes(state, &service, node);
     volume::follow_task(state, &service, slot, node);
     let id = TaskId(state.next_task);
     state.next_task += 1;
@@ -172,19 +171,6 @@ pub(super) fn new_task(
 /// Allocates round-robin, so that addresses are reused as late as possible.
 fn free_address(state: &State, node: &Node) -> Option<(IpAddr, u32)> {
     free_addresses(state, node, state.clock).next()
-}
-
-pub(super) fn create_volumes(state: &mut State, service: &Service, node: NodeId) {
-    for (name, spec) in &service.volumes {
-        let key = VolumeKey { project: service.key.project.clone(), name: name.clone(), node };
-        let keeps = state.volumes.get(&key).is_some_and(|v| !v.removing);
-        if keeps {
-            continue;
-        }
-        let docker_name = spec.name_in_docker(&key.project, name);
-        let volume = Volume { external: spec.external, ..state.new_volume(key.clone(), docker_name) };
-        state.volumes.insert(key, Arc::new(volume));
-    }
 }
 
 fn run_task(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
@@ -262,7 +248,10 @@ fn forget_project(state: &mut State, name: &ProjectName, reason: &Reason) -> Res
     if state.services_of(name).next().is_some() {
         return Err("it has services");
     }
-    state.projects.remove(name).ok_or("it is gone already")?;
+    let project = state.projects.remove(name).ok_or("it is gone already")?;
+    if project.deletion.is_some_and(|deletion| deletion.volumes) {
+        volume::forget_paths(state, name);
+    }
     state.record(name.to_string(), "project-removed", reason.to_string());
     Ok(())
 }
@@ -272,16 +261,19 @@ fn remove_volume(state: &mut State, key: &VolumeKey) -> Result<(), Refused> {
     if state.is_volume_used(volume) {
         return Err("a task uses it");
     }
+    if state.has_inventories() && !state.goes_with_project(volume) {
+        return Err("it is to be kept");
+    }
     let mut volume = (**volume).clone();
     volume.removing = true;
     volume.modified = state.revision;
-    state.volumes.insert(key.clone(), Arc::new(volume));
+    state.insert_volume(volume);
     Ok(())
 }
 
 fn forget_volume(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<(), Refused> {
-    state.volumes.remove(key).ok_or("it is gone already")?;
-    state.record(format!("{}/{}", key.project, key.name), "volume-removed", reason.to_string());
+    volume::forget(state, key).ok_or("it is gone already")?;
+    state.record(key.title(), "volume-removed", reason.to_string());
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use proto_model::spec::ProjectSpec;
 use std::sync::Arc;
 
 use super::release::{NewRelease, admit_and_put, mark_removing, next_release, present, put_release, put_services};
-use super::{done, image, lifecycle, refusal};
+use super::{done, image, lifecycle, refusal, volume};
 use crate::admission;
 use crate::model::service::volumes_used;
 use crate::model::{Deletion, Origin, Project, Service, Volume};
@@ -26,11 +26,13 @@ pub(super) fn put(state: &mut State, spec: &ProjectSpec, expected: Option<u64>, 
     }
     let is_named = |service: &&Arc<Service>| service.is_stopped() && spec.services.contains_key(&service.key.service);
     let stopped = state.services_of(&spec.name).filter(is_named).map(|service| service.key.service.clone()).collect();
+    let named = spec.services.keys().cloned().collect();
     let (mut spec, notices) = with_kept_services(present.as_deref(), spec, prune);
     image::keep(state, present.as_deref(), &mut spec);
     let name = spec.name.clone();
     let outcome = admit_and_put(state, present.as_deref(), NewRelease { spec, origin: Origin::Applied, notices });
-    lifecycle::start_with_dependencies(state, &name, stopped, outcome)
+    let outcome = lifecycle::start_with_dependencies(state, &name, stopped, outcome);
+    lifecycle::start_containers(state, &name, &named, outcome)
 }
 
 fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u64>) -> Option<Rejection> {
@@ -69,6 +71,9 @@ fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool
 
 /// Removes a project: its tasks stop, dependants first, then it is forgotten.
 pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool) -> Outcome {
+    if volumes {
+        volume::retry_removals(state, name);
+    }
     let Some(present) = state.projects.get(name).cloned() else {
         return if volumes { delete_kept(state, name) } else { Outcome::Rejected(Rejection::NoProject(name.clone())) };
     };
@@ -88,17 +93,16 @@ pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool) -> Ou
 
 /// Removes the volumes left behind by a project that was deleted without them.
 fn delete_kept(state: &mut State, name: &ProjectName) -> Outcome {
-    let kept: Vec<Arc<Volume>> =
-        state.volumes.values().filter(|v| v.key.project == *name && !v.external).cloned().collect();
-    if kept.is_empty() {
+    let had_paths = volume::forget_paths(state, name);
+    let kept: Vec<Arc<Volume>> = state.volumes_in(name).filter(|v| state.goes_with_project(v)).cloned().collect();
+    if kept.is_empty() && !had_paths {
         return Outcome::Rejected(Rejection::NoProject(name.clone()));
     }
     let going: Vec<&Arc<Volume>> = kept.iter().filter(|v| !v.removing).collect();
     for volume in &going {
-        let volume = Volume { removing: true, modified: state.revision, ..(***volume).clone() };
-        state.volumes.insert(volume.key.clone(), Arc::new(volume));
+        state.insert_volume(Volume { removing: true, modified: state.revision, ..(***volume).clone() });
     }
-    done(state, !going.is_empty())
+    done(state, had_paths || !going.is_empty())
 }
 
 /// Removes one service, as if the manifest no longer named it and pruning were asked for.

@@ -25,9 +25,18 @@ pub(super) struct NewRelease {
 /// Validates a complete spec and stores it as a new release, unless it equals the current one.
 pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: NewRelease) -> Outcome {
     let NewRelease { spec, origin, mut notices } = made;
-    let problems = admission::admit(state, &spec);
+    let mut problems = admission::admit(state, &spec);
+    // A restart changes no mounts.
+    let may_change_data = state.has_inventories() && !matches!(origin, Origin::Restarted { .. });
+    if may_change_data && problems.is_empty() {
+        problems = admission::data::admit(state, &spec);
+    }
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
+    }
+    notices.extend(super::volume::before_new_services(state, &spec));
+    if may_change_data {
+        notices.extend(admission::data::notices(state, &spec));
     }
     let before = state.clone();
     let restarted = if let Origin::Restarted { services } = &origin { services.as_slice() } else { &[] };
@@ -243,7 +252,8 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, spec: Pr
         modified: state.revision,
     };
     state.record(name.to_string(), "project-applied", format!("release {number}"));
-    state.projects.insert(name, Arc::new(project));
+    state.projects.insert(name.clone(), Arc::new(project));
+    super::volume::follow_manifest(state, &name);
 }
 
 pub(super) fn mark_removing(state: &mut State, service: &Service) {

@@ -33,6 +33,7 @@ fn content(command: &Command) -> u64 {
         | Command::ConfigureCluster { .. }
         | Command::ChangeGateway { .. }
         | Command::Recover { .. }
+        | Command::GrantVolume { .. }
         | Command::ChangeVolume { .. } => hash_encoded(command),
         Command::PutBlob { digest, .. } => hash_u64(digest),
         Command::Rebalance { .. } => hash_u64(&"rebalance"),

@@ -167,7 +167,8 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let (cause, log, task) = describe_failure(state, key).ok_or("nothing is being rolled out")?;
     let back = Arc::new(Back { of: rollout.release, to, cause: cause.clone(), log, task });
     let (spec, changed) = restored(state, &project, rollout.release);
-    if let Some(problem) = crate::admission::admit(state, &spec).first() {
+    let inadmissible = crate::admission::admit(state, &spec).first().map(ToString::to_string);
+    if let Some(problem) = inadmissible.or_else(|| volume_conflict(state, &spec, &changed)) {
         let cause = format!("{cause}; it cannot go back to release {to}: {problem}");
         state.record(key.to_string(), "rollout-paused", cause.clone());
         return edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause }).map(drop);
@@ -195,13 +196,33 @@ fn restored(state: &State, project: &Project, release: u64) -> (proto_model::spe
         };
         let Some(from) = &rollout.from else { continue };
         for (name, volume) in &from.volumes {
-            spec.volumes.entry(name.clone()).or_insert_with(|| volume.clone());
+            // Before `INVENTORIES`, the manifest kept a volume's newer definition while its services went back.
+            if state.has_inventories() || !spec.volumes.contains_key(name) {
+                spec.volumes.insert(name.clone(), volume.clone());
+            }
         }
         spec.networks.extend(from.spec.networks.iter().cloned());
         spec.services.insert(service.key.service.clone(), (*from.spec).clone());
         changed.push(service.clone());
     }
     (spec, changed)
+}
+
+/// A manifest has one definition of each volume. If it is not the one that a service has after the rollback, the next
+/// `ctl scale` or `ctl restart` would give that service other data without a word.
+fn volume_conflict(state: &State, spec: &proto_model::spec::ProjectSpec, changed: &[Arc<Service>]) -> Option<String> {
+    let mut services =
+        state.services_of(&spec.name).filter(|s| state.has_inventories() && !s.removing && !s.is_one_off());
+    services.find_map(|service| {
+        let goes_back = changed.iter().any(|other| other.key == service.key);
+        let from = service.rollout.as_ref().and_then(|rollout| rollout.from.as_ref()).filter(|_| goes_back);
+        let volumes = from.map_or(&service.volumes, |from| &from.volumes);
+        let (key, _) = volumes.iter().find(|(key, volume)| spec.volumes.get(*key) != Some(volume))?;
+        Some(format!(
+            "volume `{key}` was defined differently then, and `{}` needs another definition",
+            service.key.service
+        ))
+    })
 }
 
 fn restore(state: &mut State, service: &Service, back: &Arc<Back>, release: u64) {

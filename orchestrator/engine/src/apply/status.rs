@@ -55,8 +55,7 @@ fn put_volumes(state: &mut State, task: &Task, status: &TaskStatus) {
         if state.volumes.get(&key).is_some_and(|v| !v.removing && v.docker_name == *docker_name) {
             continue;
         }
-        let volume = state.new_volume(key.clone(), docker_name.clone());
-        state.volumes.insert(key, Arc::new(volume));
+        state.insert_volume(state.new_volume(key, docker_name.clone()));
     }
 }
 
@@ -111,7 +110,7 @@ fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
     let moved = (before.incarnation, before.phase) != (status.incarnation, status.phase);
     let subject = format!("{}.{}", task.service, task.slot);
     if before.warnings != status.warnings && !status.warnings.is_empty() {
-        state.record(subject.clone(), "task-warned", format!("the engine says: {}", status.warnings.join("; ")));
+        state.record(subject.clone(), "task-warned", proto_model::cause::attributed(&status.warnings.join("; ")));
     }
     if moved {
         let (kind, message) = match status.phase {

@@ -2,6 +2,7 @@
 //!
 //! Pure, like the rest of the engine; `api` turns it into answers.
 
+use crate::placement::data::DataRules;
 use proto_model::assignment::Desired;
 use proto_model::cause::{Cause, WAITS_FOR_NODE};
 use proto_model::id::{ServiceKey, Slot};
@@ -17,6 +18,7 @@ use super::slot_set::SlotSet;
 use super::state::State;
 use super::words::{describe_exit, span};
 
+mod data;
 pub mod drain;
 mod global;
 mod lost;
@@ -87,9 +89,7 @@ pub fn task(state: &State, task: &Task) -> Summary<TaskState> {
             "it starts once it has its lease: no earlier task of its slot may still run",
         ),
         Phase::Starting => Summary::new(TaskState::Starting, "its process is being started"),
-        Phase::Running if status.is_ready() => {
-            Summary::new(TaskState::Ready, state.node(task.node).and_then(|n| lost::warning(n)).unwrap_or_default())
-        }
+        Phase::Running if status.is_ready() => Summary::new(TaskState::Ready, warning(state, task).unwrap_or_default()),
         Phase::Running => running(status),
         Phase::Exited if task.is_complete() => Summary::new(TaskState::Complete, ""),
         Phase::Exited | Phase::Failed if status.retry_at.is_some() => {
@@ -98,6 +98,12 @@ pub fn task(state: &State, task: &Task) -> Summary<TaskState> {
         Phase::Exited | Phase::Failed => Summary::new(TaskState::Failed, describe_failure(status)),
         Phase::Stopped => Summary::new(TaskState::Stopping, "stopped; waiting to be removed"),
     }
+}
+
+/// What to say beside a task that looks well, about its node or its data.
+fn warning(state: &State, task: &Task) -> Option<String> {
+    let node = state.node(task.node).filter(|node| node.is_up())?;
+    lost::warning(node).or_else(|| data::warning(state, task))
 }
 
 fn pending_reason(state: &State, task: &Task) -> String {
@@ -193,8 +199,8 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     let is_under_way = service.rollout.as_ref().is_some_and(|r| !r.is_done());
     if counts.current_satisfied >= wanted && !has_outdated(state, service) && !surplus && !is_under_way {
         let all_complete = wanted > 0 && counts.complete >= wanted;
-        let nodes = state.tasks_of(&service.key).filter_map(|t| state.node(t.node));
-        let warning = nodes.filter(|n| n.is_up() && !all_complete).find_map(|n| lost::warning(n)).unwrap_or_default();
+        let mut tasks = state.tasks_of(&service.key).filter(|_| !all_complete);
+        let warning = tasks.find_map(|task| warning(state, task)).unwrap_or_default();
         return Summary::new(if all_complete { ServiceState::Complete } else { ServiceState::Running }, warning);
     }
     let reason = worst(state, service, &set);
@@ -286,7 +292,7 @@ fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
     if others.iter().any(|t| t.is_wanted()) {
         "the old task serves until this slot is updated".to_owned()
     } else if others.is_empty() {
-        "it was just requested".to_owned()
+        DataRules::of(state, service).brief_wait(state).unwrap_or_else(|| "it was just requested".to_owned())
     } else {
         "its predecessor is stopping".to_owned()
     }
@@ -314,22 +320,26 @@ struct Unplaceable<'a> {
     set: &'a SlotSet,
     free_capacity: FreeCapacity,
     anywhere: Option<Option<String>>,
+    waits_briefly: Option<bool>,
 }
 
 // === impl Unplaceable ===
 
 impl<'a> Unplaceable<'a> {
     fn of(state: &'a State, service: &'a Service, set: &'a SlotSet) -> Unplaceable<'a> {
-        Unplaceable { state, service, set, free_capacity: FreeCapacity::of(state), anywhere: None }
+        Unplaceable { state, service, set, free_capacity: FreeCapacity::of(state), anywhere: None, waits_briefly: None }
     }
 
     /// Why this empty slot is unschedulable; `None` if a node fits, or if it waits for something else.
     fn why(&mut self, slot: Slot) -> Option<String> {
-        let Unplaceable { state, service, set, free_capacity, anywhere } = self;
+        let Unplaceable { state, service, set, free_capacity, anywhere, waits_briefly } = self;
         // A node reports no features until its Docker has answered, so it is too early to tell.
         let is_silent =
             |n: &Node| n.is_up() && n.info.engine_version.is_empty() && n.conditions.engine_problem.is_empty();
         if service.unmet_dependencies().next().is_some() || state.nodes().any(|n| is_silent(n)) {
+            return None;
+        }
+        if *waits_briefly.get_or_insert_with(|| DataRules::of(state, service).brief_wait(state).is_some()) {
             return None;
         }
         let ask = |required_node| {

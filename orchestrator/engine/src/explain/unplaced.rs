@@ -81,6 +81,9 @@ impl NoNode {
         match (self.nodes, self.filters.as_slice()) {
             (0, _) => "there is no node".to_owned(),
             (1, [only]) => format!("0 of 1 node can hold it: {}", only.refusal),
+            (nodes, [only]) if only.filter.starts_with("volume-") => {
+                format!("{} of {nodes} nodes can hold it: {}", self.fit, only.refusal)
+            }
             (nodes, filters) => {
                 let counts: Vec<String> = filters.iter().map(|f| format!("{} {}", f.filter, f.nodes)).collect();
                 format!("{} of {nodes} nodes can hold it: {}", self.fit, counts.join(", "))
@@ -121,6 +124,9 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
     };
     let next = match none.nodes {
         0 => "it is placed as soon as a node joins",
+        _ if none.filters.iter().any(|f| f.filter.starts_with("volume-")) => {
+            "it is placed as soon as a node can give it its data; `ctl volume list` shows where that is"
+        }
         _ => "it is placed as soon as a node can hold it: free some room, add a node, or ask for less",
     };
     Some(Explanation { now, cause: none.one_line(), next: next.to_owned(), detail: none.by_filter() })

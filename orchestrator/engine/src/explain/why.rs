@@ -168,9 +168,9 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
     }
 }
 
-/// Docker's warnings about the task's container.
+/// The warnings about the task's container.
 fn warnings(of: &Task) -> impl Iterator<Item = String> {
-    of.status.warnings.iter().map(|warning| format!("the engine says: {warning}"))
+    of.status.warnings.iter().map(|warning| proto_model::cause::attributed(warning))
 }
 
 /// The task's current problem; for a healthy or starting task, how its previous run ended.
@@ -226,6 +226,7 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
     match (summary.state, retry_at) {
         (TaskState::Ready, _) => NOTHING_TO_DO.to_owned(),
         (TaskState::Complete, _) => "nothing; it has completed".to_owned(),
+        (TaskState::BackingOff | TaskState::Failed, _) if let Some(next) = super::data::next(state, of) => next,
         (TaskState::BackingOff, Some(at)) => {
             let when = match at.0.saturating_sub(wall.0) {
                 0 => "now".to_owned(),
@@ -246,14 +247,12 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
         }
         (TaskState::Unhealthy, _) => of_unhealthy(service, of),
         (TaskState::Lost, _) if !of.is_wanted() => "its container is removed when its node returns".to_owned(),
-(TaskState::Lost, _) if service.is_global() => {
+        (TaskState::Lost, _) if service.is_global() => {
             "it waits for its node: a global service's tasks do not move".to_owned()
         }
-        (TaskState::Lost, _) if state.is_bound(service, of) => {
-            "it waits for its node, because its volume is there; with `ctl volume abandon` it starts elsewhere with an empty one"
-                .to_owned()
-        }
-        (TaskState::Lost, _) => super::lost::held(state, service, of).unwrap_or_else(|| "it is replaced on another node as soon as one can hold it".to_owned()),
+        (TaskState::Lost, _) if state.is_bound(service, of) => super::data::waits_for_node(state, of),
+        (TaskState::Lost, _) => super::lost::held(state, service, of)
+            .unwrap_or_else(|| "it is replaced on another node as soon as one can hold it".to_owned()),
         (TaskState::Stopping, _) => {
             format!("it is killed if it has not ended {} after the signal", span(of.container.stop_grace_ms))
         }
@@ -286,6 +285,7 @@ fn starts_again(restart: RestartPolicy, status: &TaskStatus) -> bool {
 fn policy(restart: RestartPolicy) -> String {
     match restart {
         RestartPolicy::Always => "always".to_owned(),
+        RestartPolicy::UnlessStopped {} => "unless-stopped".to_owned(),
         RestartPolicy::OnFailure { max: 0 } => "on-failure".to_owned(),
         RestartPolicy::OnFailure { max } => format!("on-failure:{max}"),
         RestartPolicy::No => "\"no\"".to_owned(),

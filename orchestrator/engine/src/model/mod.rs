@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod blob;
+pub mod data;
 pub mod event;
 pub mod gateway;
 pub mod identity;
@@ -22,6 +23,7 @@ pub mod volume;
 pub use audit::{Asker, AuditNote, AuditOutcome, AuditRecord};
 pub(crate) use blob::as_bytes;
 pub use blob::{Blob, Content};
+pub use data::{Need, Tie};
 pub use event::Event;
 pub use identity::{Authority, Grant, Identity, Token};
 pub use lifecycle::{Lifecycle, LifecycleAction, RunOptions};
@@ -36,7 +38,7 @@ pub use service::{Service, StopFirst};
 pub use settings::ClusterSettings;
 pub use task::{Setback, Task};
 pub use usage::Usage;
-pub use volume::{Volume, VolumeKey};
+pub use volume::{Grantee, Volume, VolumeGrants, VolumeKey};
 
 /// For fields that are not written while they have their default, so that older servers can read the rest.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

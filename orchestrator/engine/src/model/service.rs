@@ -13,6 +13,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use super::data::name_of;
 use super::{Lifecycle, Rollout, Task, is_default};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +62,12 @@ impl Service {
     /// Whether it has one task on each eligible node instead of a number of replicas.
     pub fn is_global(&self) -> bool {
         self.spec.mode == ServiceMode::Global
+    }
+
+    /// Whether its manifest mounts the volume or host path of this name.
+    pub fn mounts(&self, name: &str) -> bool {
+        let is_it = |mount| name_of(&self.key.project, mount, &self.volumes).is_some_and(|own| own == name);
+        self.spec.container.mounts.iter().any(is_it)
     }
 
     /// The dependencies whose `depends_on` condition has not been met in this generation.

@@ -1,15 +1,17 @@
 //! A task: one replica placed on one node. It is restarted in place or replaced, but never moved.
 
 use proto_model::assignment::Desired;
+use proto_model::cause::Cause;
 use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
 use proto_model::revision::{Revision, Time, Uid, Wall};
-use proto_model::spec::{ContainerSpec, HealthSpec, MountSource, PortSpec, Reservations, VolumeSpec};
+use proto_model::spec::{ContainerSpec, HealthSpec, PortSpec, Reservations, VolumeSpec};
 use proto_model::task_state::{Phase, TaskStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::data::name_of;
 use super::is_default;
 
 /// A task. It holds its address and reservations until its stop is confirmed.
@@ -113,15 +115,14 @@ impl Task {
         self.status.phase == Phase::Exited && self.status.exit_code == Some(0) && !is_counted
     }
 
-    /// Whether the task has a named or anonymous volume that ties it to its node.
-    pub fn has_local_volume(&self) -> bool {
-        !self.status.volumes.is_empty() || self.has_named_volume()
+    /// Whether somebody has stopped its container, and `restart: unless-stopped` leaves it so.
+    pub fn is_stopped_from_outside(&self) -> bool {
+        self.status.phase == Phase::Exited && self.status.cause() == Cause::StoppedFromOutside
     }
 
-    fn has_named_volume(&self) -> bool {
-        self.container.mounts.iter().any(|m| match &m.source {
-            MountSource::Volume { name, .. } => self.volumes.get(name).is_none_or(|v| !v.external),
-            _ => false,
-        })
+    /// Whether its container mounts the volume or host path of this name.
+    pub fn mounts(&self, name: &str) -> bool {
+        let is_it = |mount| name_of(&self.service.project, mount, &self.volumes).is_some_and(|own| own == name);
+        self.container.mounts.iter().any(is_it) || self.status.volumes.values().any(|own| own == name)
     }
 }

@@ -1,8 +1,13 @@
-//! A volume on a node: either a project's named volume or a slot's anonymous volume.
+//! The cluster's record of one copy of some data: a named volume, a slot's anonymous volume, or a host path.
+//!
+//! The identity of a copy is `docker_name` on its node. The key is only what operators call it, and follows the
+//! manifest. A record says what was decided about a copy; whether it exists is in the node's inventory.
 
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
+use proto_model::inventory::is_path;
 use proto_model::revision::{Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 use super::is_default;
 
@@ -10,12 +15,29 @@ use super::is_default;
 #[serde(deny_unknown_fields)]
 pub struct VolumeKey {
     pub project: ProjectName,
-    /// The name in the manifest, or `SERVICE.SLOT:PATH` for an anonymous volume.
+    /// The name in the manifest; `SERVICE.SLOT:PATH` for an anonymous volume; a host path; or `@NAME` with the name in
+    /// Docker, if the manifest has no name for it.
     pub name: String,
     pub node: NodeId,
 }
 
 impl VolumeKey {
+    /// The key of data that the manifest has no name for.
+    pub fn unnamed(project: &ProjectName, name: &str, node: NodeId) -> VolumeKey {
+        let name = if is_path(name) { name.to_owned() } else { format!("@{name}") };
+        VolumeKey { project: project.clone(), name, node }
+    }
+
+    /// The name of the data, if the key is one of `unnamed`.
+    pub fn data_name(&self) -> Option<&str> {
+        self.name.strip_prefix('@').or(Some(self.name.as_str()).filter(|name| is_path(name)))
+    }
+
+    /// What operators call it.
+    pub fn title(&self) -> String {
+        title(&self.project, &self.name)
+    }
+
     /// The name prefix of a slot's anonymous volumes. Manifest names cannot contain a colon, so they never collide.
     pub fn prefix(service: &ServiceName, slot: Slot) -> String {
         format!("{service}.{slot}:")
@@ -42,7 +64,7 @@ impl VolumeKey {
 pub struct Volume {
     pub key: VolumeKey,
     pub uid: Uid,
-    /// Its name in Docker.
+    /// Its name in Docker, or the host path.
     pub docker_name: String,
     /// Declared `external`: managed outside Wherry and never removed.
     pub external: bool,
@@ -54,7 +76,53 @@ pub struct Volume {
     /// It is being copied: no task may have it. The lock ends by itself, in case the operator's ctl has died.
     #[serde(default, skip_serializing_if = "is_default")]
     pub locked_until: Option<Time>,
+    /// Its node has not had it yet, and may create it. Otherwise a task never starts without it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_new: bool,
+    /// Its node has reported it with labels.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labelled: bool,
+    /// Docker refused to remove it, and the removal is not tried again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removal_refused: bool,
+    /// Of a service with a copy on each of several nodes: the slot that had this one last. After scaling down, the copies
+    /// of the remaining slots count.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_slot: Option<Slot>,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,
+}
+
+impl Volume {
+    pub fn is_path(&self) -> bool {
+        is_path(&self.docker_name)
+    }
+
+    /// Whether tasks are meant to use this copy.
+    pub fn is_live(&self) -> bool {
+        !self.abandoned && !self.removing
+    }
+}
+
+/// `PROJECT/NAME`, or `PROJECT:/PATH` for a host path.
+pub fn title(project: &ProjectName, name: &str) -> String {
+    format!("{project}{}{name}", if is_path(name) { ':' } else { '/' })
+}
+
+/// What an admin has allowed for all copies of a volume or host path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeGrants {
+    /// Projects that may mount it although it is not theirs.
+    pub projects: BTreeSet<ProjectName>,
+    /// Names of foreign containers that may write to it beside tasks.
+    pub writers: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Grantee {
+    Project(ProjectName),
+    Writer(String),
 }

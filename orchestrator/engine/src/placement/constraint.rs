@@ -3,7 +3,7 @@
 //! Compose Specification, `deploy.placement` and `platform`; values are compared as Swarm compares them, without regard
 //! to case, and an absent label has the empty value.
 
-use proto_model::spec::Constraint;
+use proto_model::spec::{Constraint, ServiceSpec};
 use std::borrow::Cow;
 
 use crate::model::Node;
@@ -60,4 +60,10 @@ fn architecture(name: &str) -> &str {
         "armv7l" | "armhf" => "arm",
         other => other,
     }
+}
+
+/// Whether a node has the platform that a service asks for, and satisfies its constraints.
+pub fn is_eligible(spec: &ServiceSpec, node: &Node) -> bool {
+    spec.container.platform.as_deref().is_none_or(|platform| is_for(platform, node))
+        && spec.placement.constraints.iter().all(|constraint| holds(constraint, node))
 }

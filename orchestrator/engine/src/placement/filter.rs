@@ -1,14 +1,15 @@
 //! The scheduler's filters: whether a node can run a task, and if not, why.
 
-use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
+use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::needs::{self, Ability, Lack};
 use proto_model::node::FEATURE_FENCE;
-use proto_model::spec::{Constraint, MountSource, PortSpec, ServiceSpec};
+use proto_model::spec::{Constraint, PortSpec, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use super::data::{DataRefusal, DataRules};
 use super::{FreeCapacity, constraint};
 use crate::model::{Node, Service, Task};
 use crate::state::State;
@@ -23,8 +24,6 @@ pub enum Refusal {
     DiskFull(String),
     /// Its agent cannot fence tasks.
     NoFence,
-    /// A volume it needs is being copied.
-    VolumeLocked(String),
     /// Its Docker Engine cannot be used.
     Engine(String),
     /// The node does not satisfy a placement constraint.
@@ -56,10 +55,7 @@ pub enum Refusal {
     },
     /// A host port is taken.
     HostPort(u16),
-    /// A named volume that the task needs is on another node.
-    VolumeElsewhere(String),
-    /// A volume it needs is being removed.
-    VolumeGoing(String),
+    Data(DataRefusal),
     Addresses,
     /// The node lacks a permission or feature that the container needs.
     Lacks(Lack),
@@ -75,8 +71,7 @@ pub struct TaskRequirements {
     key: ServiceKey,
     spec: Arc<ServiceSpec>,
     host_ports: Vec<PortSpec>,
-    /// The manifest names of the mounted volumes, excluding external ones.
-    volumes: Vec<String>,
+    data: DataRules,
     /// The specs of all named volumes; their driver options may need a node's permission.
     specs: needs::Volumes,
     /// A global service has one task, and a separate copy of each volume, per node.
@@ -90,24 +85,18 @@ pub struct TaskRequirements {
 impl TaskRequirements {
     /// The service's requirements, valid for checking any node.
     pub fn of(state: &State, service: &Service) -> TaskRequirements {
-        TaskRequirements::with(service, || count(service, state.tasks_of(&service.key)))
+        TaskRequirements::with(state, service, || count(service, state.tasks_of(&service.key)))
     }
 
     /// Cheaper than `of`, but valid only for checking `node`.
     pub fn on(state: &State, service: &Service, node: NodeId) -> TaskRequirements {
-        TaskRequirements::with(service, || count(service, state.tasks_on(node).filter(|t| t.service == service.key)))
+        TaskRequirements::with(state, service, || {
+            count(service, state.tasks_on(node).filter(|t| t.service == service.key))
+        })
     }
 
-    fn with(service: &Service, present: impl FnOnce() -> BTreeMap<NodeId, u32>) -> TaskRequirements {
+    fn with(state: &State, service: &Service, present: impl FnOnce() -> BTreeMap<NodeId, u32>) -> TaskRequirements {
         let present = if service.spec.placement.max_per_node > 0 { present() } else { BTreeMap::new() };
-        let mounts = service.spec.container.mounts.iter();
-        let volumes = mounts.filter_map(|mount| match &mount.source {
-            MountSource::Volume { name, .. } if !service.volumes.get(name).is_some_and(|v| v.external) => {
-                Some(name.clone())
-            }
-            _ => None,
-        });
-        let volumes = volumes.collect();
         let mut host_ports = service.host_ports();
         host_ports.retain(|p| p.published != 0);
         let is_global = service.is_global();
@@ -115,7 +104,7 @@ impl TaskRequirements {
             key: service.key.clone(),
             spec: Arc::clone(&service.spec),
             host_ports,
-            volumes,
+            data: DataRules::of(state, service),
             specs: service.volumes.clone(),
             is_global,
             present,
@@ -171,9 +160,7 @@ pub fn check_node(
     if let Some(port) = wanted.host_ports.iter().find(|p| free_capacity.is_port_taken(id, p)) {
         return Err(Refusal::HostPort(port.published));
     }
-    for name in &wanted.volumes {
-        volume(state, free_capacity, wanted, name, node)?;
-    }
+    wanted.data.check(state, free_capacity, node).map_err(Refusal::Data)?;
     let most = wanted.spec.placement.max_per_node;
     if most > 0 {
         let here = wanted.present.get(&id).copied().unwrap_or(0) + free_capacity.placed_of(id, &wanted.key);
@@ -244,35 +231,6 @@ fn capacity(free_capacity: &FreeCapacity, spec: &ServiceSpec, node: &Node) -> Re
     Ok(())
 }
 
-/// Keeps a task on the node that has its named volume; elsewhere it would get an empty one. Global services are exempt.
-fn volume(
-    state: &State,
-    free_capacity: &FreeCapacity,
-    wanted: &TaskRequirements,
-    name: &str,
-    node: &Node,
-) -> Result<(), Refusal> {
-    let project: &ProjectName = &wanted.key.project;
-    let planned = free_capacity.planned_volume_nodes(project, name);
-    let mut here = planned.is_some_and(|nodes| nodes.contains(&node.info.id));
-    let mut elsewhere = planned.is_some() && !here;
-    for required_node in state.volumes_named(project, name) {
-        if required_node.key.node != node.info.id {
-            elsewhere |= state.pins_tasks(required_node, &wanted.spec);
-        } else if required_node.removing {
-            return Err(Refusal::VolumeGoing(name.to_owned()));
-        } else if required_node.locked_until.is_some() {
-            return Err(Refusal::VolumeLocked(name.to_owned()));
-        } else {
-            here |= !required_node.abandoned;
-        }
-    }
-    if elsewhere && !here && !wanted.is_global {
-        return Err(Refusal::VolumeElsewhere(name.to_owned()));
-    }
-    Ok(())
-}
-
 // === impl Refusal ===
 
 impl Refusal {
@@ -283,7 +241,6 @@ impl Refusal {
             Refusal::Draining => "drained",
             Refusal::DiskFull(_) => "disk",
             Refusal::NoFence => "fence",
-            Refusal::VolumeLocked(_) => "volume-locked",
             Refusal::Engine(_) => "engine",
             Refusal::Constraint { constraint, .. } => return Cow::Owned(Written(constraint).to_string()),
             Refusal::Platform { .. } => "platform",
@@ -291,8 +248,7 @@ impl Refusal {
             Refusal::Cpu { .. } => "cpu",
             Refusal::Memory { .. } => "memory",
             Refusal::HostPort(_) => "host-port",
-            Refusal::VolumeElsewhere(_) => "volume-elsewhere",
-            Refusal::VolumeGoing(_) => "volume-going",
+            Refusal::Data(refusal) => refusal.kind(),
             Refusal::Addresses => "addresses",
             Refusal::Lacks(Lack::Permission(_)) => "policy",
             Refusal::Lacks(Lack::Ability(_)) => "feature",
@@ -309,7 +265,6 @@ impl fmt::Display for Refusal {
             Refusal::Draining => write!(f, "it is drained; `ctl node activate` ends that"),
             Refusal::DiskFull(problem) => write!(f, "{problem}"),
             Refusal::NoFence => write!(f, "its agent is too old for `on_lost: fence`; upgrade it"),
-            Refusal::VolumeLocked(name) => write!(f, "volume `{name}` is being copied"),
             Refusal::Engine(problem) => write!(f, "its Docker Engine cannot be used: {problem}"),
             Refusal::Constraint { constraint, value } if value.is_empty() => {
                 write!(f, "`{}` is required, the node has no such label", Written(constraint))
@@ -334,8 +289,7 @@ impl fmt::Display for Refusal {
                 Bytes(*total)
             ),
             Refusal::HostPort(port) => write!(f, "host port {port} is taken by another task"),
-            Refusal::VolumeElsewhere(name) => write!(f, "volume `{name}` is on another node"),
-            Refusal::VolumeGoing(name) => write!(f, "volume `{name}` is being removed"),
+            Refusal::Data(refusal) => refusal.fmt(f),
             Refusal::Addresses => write!(f, "its subnet has no free address"),
             Refusal::NetworkOwnerElsewhere(owner) => {
                 write!(f, "`{owner}`, whose network the service uses, does not run there")

@@ -3,11 +3,12 @@
 //! The usage of existing tasks comes from State's index; only the plan's additions are counted here.
 
 use imbl::OrdMap;
-use proto_model::id::{NodeId, ProjectName, ServiceKey};
+use proto_model::id::{NodeId, ServiceKey};
 use proto_model::revision::Time;
 use proto_model::spec::{PortSpec, Reservations};
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::data::name_of;
 use crate::model::{Node, Service, Task, Usage};
 use crate::state::State;
 
@@ -21,8 +22,8 @@ pub struct FreeCapacity {
     planned: BTreeMap<NodeId, Usage>,
     /// The number of planned tasks per service and node.
     planned_of: BTreeMap<ServiceKey, BTreeMap<NodeId, u32>>,
-    /// Nodes on which a plan makes a named volume, by project and name.
-    planned_volume_nodes: BTreeMap<(ProjectName, String), BTreeSet<NodeId>>,
+    /// The nodes of the planned tasks that mount a volume or host path, by its name.
+    planned_data_nodes: BTreeMap<String, BTreeSet<NodeId>>,
     /// Nodes that a plan marks as lost.
     lost: BTreeSet<NodeId>,
 }
@@ -66,8 +67,9 @@ impl FreeCapacity {
         if let Some(of) = self.planned_of.get_mut(&service.key) {
             *of.entry(node).or_default() += 1;
         }
-        for (name, _) in service.volumes.iter().filter(|(_, v)| !v.external) {
-            self.planned_volume_nodes.entry((service.key.project.clone(), name.clone())).or_default().insert(node);
+        let mounts = service.spec.container.mounts.iter();
+        for name in mounts.filter_map(|mount| name_of(&service.key.project, mount, &service.volumes)) {
+            self.planned_data_nodes.entry(name).or_default().insert(node);
         }
     }
 
@@ -112,12 +114,14 @@ impl FreeCapacity {
         self.planned_of.get(service).and_then(|of| of.get(&node)).copied().unwrap_or(0)
     }
 
-    /// The nodes on which a plan makes this volume, if it does.
-    pub fn planned_volume_nodes(&self, project: &ProjectName, volume: &str) -> Option<&BTreeSet<NodeId>> {
-        if self.planned_volume_nodes.is_empty() {
-            return None;
-        }
-        self.planned_volume_nodes.get(&(project.clone(), volume.to_owned()))
+    /// The nodes on which a plan places tasks of a service.
+    pub fn planned_nodes(&self, service: &ServiceKey) -> BTreeSet<NodeId> {
+        self.planned_of.get(service).into_iter().flat_map(|of| of.keys().copied()).collect()
+    }
+
+    /// The nodes on which a plan places tasks that mount the data of this name, if it places any.
+    pub fn planned_data_nodes(&self, name: &str) -> Option<&BTreeSet<NodeId>> {
+        self.planned_data_nodes.get(name)
     }
 
     /// Is this host port taken on a node? No address means all addresses.

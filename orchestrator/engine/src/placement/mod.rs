@@ -4,8 +4,11 @@
 
 mod candidates;
 pub mod constraint;
+pub mod data;
 pub mod filter;
 pub mod free_capacity;
+mod group;
+pub mod location;
 mod placer;
 #[cfg(test)]
 mod properties;

@@ -17,7 +17,9 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     }
     for volume in state.volumes().filter(|v| v.removing) {
         let Some(node) = state.node(volume.key.node) else { continue };
-        if node.conditions.removed_volumes.contains(&volume.docker_name) {
+        // An inventory from before the removal would make it look like a copy that nobody has used yet.
+        let is_listed = state.found(volume.key.node, &volume.docker_name).is_some();
+        if node.conditions.removed_volumes.contains(&volume.docker_name) && !is_listed {
             let is_deleted = state.project(&volume.key.project).is_none_or(|p| p.deletion.is_some());
             let reason = if is_deleted { Reason::ProjectDeleted } else { Reason::Unreferenced };
             draft.change(Change::ForgetVolume { volume: volume.key.clone() }, Vec::new(), reason);
@@ -55,7 +57,7 @@ fn remove_project(draft: &mut Draft<'_>, project: &Project) {
         return;
     }
     if project.deletion.is_some_and(|d| d.volumes) {
-        let mine: Vec<_> = state.volumes().filter(|v| v.key.project == project.name && !v.external).cloned().collect();
+        let mine: Vec<_> = state.volumes_in(&project.name).filter(|v| state.goes_with_project(v)).collect();
         for volume in mine.iter().filter(|v| !v.removing) {
             draft.change(Change::RemoveVolume { volume: volume.key.clone() }, Vec::new(), Reason::ProjectDeleted);
         }

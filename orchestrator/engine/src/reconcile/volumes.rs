@@ -23,7 +23,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         // Also while its node is lost: on its return it must not serve old data beside its replacement.
         let reason = if state.has_abandoned_volumes(task) {
             Reason::VolumeAbandoned
-        } else if state.volumes_of(task).any(|volume| volume.locked_until.is_some()) {
+        } else if state.volumes_of(task).iter().any(|volume| volume.locked_until.is_some()) {
             Reason::VolumeLocked
         } else {
             continue;

@@ -10,7 +10,7 @@ use super::State;
 
 impl State {
     /// Raise it whenever `hash` changes, or the encoding of anything that it covers.
-    pub const HASH_SCHEME: u32 = 2;
+    pub const HASH_SCHEME: u32 = 3;
 
     pub fn hash(&self) -> String {
         let services = self.services().map(|s| {
@@ -49,6 +49,8 @@ impl State {
             of_all(tasks),
             of_all(self.nodes()),
             of_all(self.volumes()),
+            of_all(self.inventories.iter()),
+            of_all(self.volume_grants.iter()),
             of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),
             of_all(self.tokens()),

@@ -6,6 +6,7 @@
 pub(crate) mod addresses;
 mod audit;
 pub(crate) mod clients;
+mod data;
 pub(crate) mod hash;
 pub mod invariant;
 pub(crate) mod requests;
@@ -18,6 +19,7 @@ use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, ServiceName, Slot, TaskId};
 use proto_model::identity::Subject;
+use proto_model::inventory::Inventory;
 use proto_model::revision::{Epoch, Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -26,14 +28,14 @@ use std::sync::Arc;
 use super::model::gateway::GatewayState;
 use super::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
-    Token, Usage, Volume, VolumeKey,
+    Token, Usage, Volume, VolumeGrants, VolumeKey,
 };
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 use versions::FIRST_VERSION;
 pub use versions::{
-    FAILOVER, FIRST_RELEASE, IMAGES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL, SLOT_VOLUMES,
-    STATE_VERSION, WIREGUARD,
+    FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL,
+    SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
 };
 
 /// The whole cluster state at one revision.
@@ -75,11 +77,16 @@ pub struct State {
     pub(crate) sealing: Arc<Sealing>,
     pub(crate) gateway: Arc<GatewayState>,
     pub(crate) settings: ClusterSettings,
-    // Indexes, derived from the tables above. `insert_task` and `remove_task` keep them up to date.
+    /// What each node has last reported of its volumes and host paths.
+    pub(crate) inventories: OrdMap<NodeId, Arc<Inventory>>,
+    /// By the name of the data.
+    pub(crate) volume_grants: OrdMap<String, Arc<VolumeGrants>>,
+    // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
     by_address: OrdMap<IpAddr, TaskId>,
     usage: OrdMap<NodeId, Usage>,
+    by_data_name: OrdMap<String, OrdSet<VolumeKey>>,
 }
 
 // === impl State ===
@@ -122,6 +129,9 @@ impl State {
             by_node: OrdMap::new(),
             by_address: OrdMap::new(),
             usage: OrdMap::new(),
+            by_data_name: OrdMap::new(),
+            inventories: OrdMap::new(),
+            volume_grants: OrdMap::new(),
         }
     }
 
@@ -265,6 +275,11 @@ impl State {
     /// All volumes in order of project, name and node.
     pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
         self.volumes.values()
+    }
+    /// The volumes of a project in order of name and node.
+    pub fn volumes_in<'a>(&'a self, project: &'a ProjectName) -> impl Iterator<Item = &'a Arc<Volume>> {
+        let first = VolumeKey { project: project.clone(), name: String::new(), node: NodeId(0) };
+        self.volumes.range(first..).map(|(_, v)| v).take_while(move |v| v.key.project == *project)
     }
     /// The volumes of one name, node by node.
     pub fn volumes_named<'a>(

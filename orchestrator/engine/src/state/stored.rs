@@ -3,6 +3,7 @@
 use imbl::{OrdMap, OrdSet, Vector};
 use proto_model::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
 use proto_model::identity::Subject;
+use proto_model::inventory::Inventory;
 use proto_model::revision::{Epoch, Revision, Time, Wall};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -14,7 +15,7 @@ use super::clients::Clients;
 use crate::model::gateway::GatewayState;
 use crate::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
-    Token, Usage, Volume, VolumeKey, is_default,
+    Token, Usage, Volume, VolumeGrants, VolumeKey, is_default,
 };
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -65,6 +66,11 @@ pub(super) struct StoredState {
     settings: ClusterSettings,
     #[serde(default, skip_serializing_if = "is_default")]
     gateway: Arc<GatewayState>,
+    // Since version 11.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    inventories: OrdMap<NodeId, Arc<Inventory>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    volume_grants: OrdMap<String, Arc<VolumeGrants>>,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -105,6 +111,8 @@ impl From<State> for StoredState {
             gateway: s.gateway,
             settings: s.settings,
             removed_nodes: s.removed_nodes,
+            inventories: s.inventories,
+            volume_grants: s.volume_grants,
         }
     }
 }
@@ -122,6 +130,10 @@ impl From<StoredState> for State {
             for address in &task.addresses {
                 by_address.insert(*address, task.id);
             }
+        }
+        let mut by_data_name: OrdMap<String, OrdSet<VolumeKey>> = OrdMap::new();
+        for volume in s.volumes.values() {
+            by_data_name.entry(volume.docker_name.clone()).or_default().insert(volume.key.clone());
         }
         State {
             version: s.version,
@@ -154,9 +166,12 @@ impl From<StoredState> for State {
             gateway: s.gateway,
             settings: s.settings,
             removed_nodes: s.removed_nodes,
+            inventories: s.inventories,
+            volume_grants: s.volume_grants,
             by_service,
             by_node,
             by_address,
+            by_data_name,
             usage,
         }
     }

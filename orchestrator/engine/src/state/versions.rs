@@ -1,7 +1,7 @@
 //! The State version that introduced each feature. A command that needs a newer version than State's is rejected.
 
 /// The newest version of State that this program understands.
-pub const STATE_VERSION: u32 = 10;
+pub const STATE_VERSION: u32 = 11;
 /// The version of an empty State. Every log begins with `Bootstrap` and a raise to `FIRST_RELEASE` or later.
 pub(crate) const FIRST_VERSION: u32 = 1;
 /// The oldest version that was released. Versions below it have no rules of their own.
@@ -42,3 +42,5 @@ pub(crate) const GATEWAY: u32 = 10;
 pub const IMAGES: u32 = 10;
 /// The version that gives a node a suffix if its name is taken.
 pub(crate) const UNIQUE_NODE_NAMES: u32 = 10;
+/// Nodes report inventories, and data is identified by its name on a node instead of by its key in the manifest.
+pub const INVENTORIES: u32 = 11;

@@ -1,4 +1,4 @@
-//! Queries on a slot's volumes, and on how they constrain its next task.
+//! Queries on the volumes and host paths of a task or slot, and on how they constrain the slot's next task.
 //!
 //! Read-only. State learns of an anonymous volume when an agent first reports a container that has it.
 
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::State;
-use crate::model::{Service, StopFirst, Task, Volume, VolumeKey};
+use crate::model::{Need, Service, StopFirst, Task, Tie, Volume, VolumeKey};
 
 impl State {
     pub(crate) fn new_volume(&self, key: VolumeKey, docker_name: String) -> Volume {
@@ -21,6 +21,10 @@ impl State {
             removing: false,
             abandoned: false,
             locked_until: None,
+            is_new: false,
+            labelled: false,
+            removal_refused: false,
+            last_slot: None,
             created_at: self.wall,
             modified: self.revision,
         }
@@ -80,8 +84,10 @@ impl State {
                 Some(task) => task.status.volumes.contains_key(path),
                 None => !service.spec.container.covers(path),
             };
-            // The manifest may have adopted it as a named volume since.
-            is_left || names.contains(&volume.docker_name)
+            // The manifest may have adopted it as a named volume since. Then it counts until it has a record as such.
+            let is_named = names.contains(&volume.docker_name);
+            let has_other_record = || self.records_of(&volume.docker_name).any(|other| other.key.slot().is_none());
+            is_left || is_named && !(self.has_inventories() && has_other_record())
         };
         volumes.filter(is_needed).max_by_key(|v| (v.modified, v.key.node)).map(|v| v.key.node)
     }
@@ -89,7 +95,7 @@ impl State {
     /// Whether the task is tied to its node by local volumes.
     pub fn is_bound(&self, service: &Service, task: &Task) -> bool {
         let leaves = service.spec.failover.leaves_volumes() && !self.is_node_up(task.node);
-        let has_data = task.has_local_volume() && !leaves && !self.has_abandoned_volumes(task);
+        let has_data = !leaves && self.tying_volumes(task).iter().any(|volume| !volume.abandoned);
         has_data || self.volume_node(service, task.slot).is_some()
     }
 
@@ -98,21 +104,33 @@ impl State {
         !volume.abandoned && (!spec.failover.leaves_volumes() || self.is_node_up(volume.key.node))
     }
 
-    /// The named and anonymous volumes that a task mounts, except external ones.
-    pub fn volumes_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = &'a Arc<Volume>> {
-        let named = task.volumes.keys().map(|name| VolumeKey {
-            project: task.service.project.clone(),
-            name: name.clone(),
-            node: task.node,
-        });
-        let anonymous =
-            task.status.volumes.keys().map(|path| VolumeKey::of_slot(&task.service, task.slot, path, task.node));
-        named.chain(anonymous).filter_map(|key| self.volumes.get(&key)).filter(|volume| !volume.external)
+    /// The records of all that a task mounts. Before `INVENTORIES`, only those of volumes that are not external.
+    pub fn volumes_of<'a>(&'a self, task: &Task) -> Vec<&'a Arc<Volume>> {
+        self.records_mounted(task, |_| true)
     }
 
-    /// Whether the task has volumes, and its service went on without all of them.
+    /// The same without shared storage: the records that tie a task to its node.
+    pub fn tying_volumes<'a>(&'a self, task: &Task) -> Vec<&'a Arc<Volume>> {
+        self.records_mounted(task, |need| matches!(need.tie, Tie::Node | Tie::Reads))
+    }
+
+    fn records_mounted<'a>(&'a self, task: &Task, counts: fn(&Need) -> bool) -> Vec<&'a Arc<Volume>> {
+        let (project, node) = (&task.service.project, task.node);
+        let anonymous = task.status.volumes.keys().map(|path| VolumeKey::of_slot(&task.service, task.slot, path, node));
+        if !self.has_inventories() {
+            let named =
+                task.volumes.keys().map(|name| VolumeKey { project: project.clone(), name: name.clone(), node });
+            return named.chain(anonymous).filter_map(|key| self.volumes.get(&key)).filter(|v| !v.external).collect();
+        }
+        let needs = self.needs_of_task(task).into_iter().filter(counts);
+        let named = needs.filter_map(|need| self.record_on(project, &need.name, node));
+        named.chain(anonymous.filter_map(|key| self.volumes.get(&key))).collect()
+    }
+
+    /// Whether the task has data on its node, and its service went on without all of it.
     pub fn has_abandoned_volumes(&self, task: &Task) -> bool {
-        self.volumes_of(task).next().is_some() && self.volumes_of(task).all(|volume| volume.abandoned)
+        let volumes = self.tying_volumes(task);
+        !volumes.is_empty() && volumes.iter().all(|volume| volume.abandoned)
     }
 
     /// Why the service must be updated stop-first, including because of volumes that its image declares.
@@ -120,12 +138,19 @@ impl State {
         service.stop_first_of(self.tasks_of(&service.key).map(|t| &**t))
     }
 
-    /// Whether any task on the volume's node mounts it.
+    /// The tasks on the volume's node that mount it.
+    pub fn tasks_using<'a>(&'a self, volume: &'a Volume) -> impl Iterator<Item = &'a Arc<Task>> {
+        self.tasks_on(volume.key.node).filter(move |task| {
+            let is_own = task.service.project == volume.key.project;
+            if self.has_inventories() {
+                return (is_own || !volume.is_path()) && task.mounts(&volume.docker_name);
+            }
+            let has_anonymous = task.status.volumes.values().any(|name| *name == volume.docker_name);
+            is_own && (task.volumes.contains_key(&volume.key.name) || has_anonymous)
+        })
+    }
+
     pub fn is_volume_used(&self, volume: &Volume) -> bool {
-        let has = |task: &Task| {
-            task.volumes.contains_key(&volume.key.name)
-                || task.status.volumes.values().any(|v| *v == volume.docker_name)
-        };
-        self.tasks_on(volume.key.node).any(|t| t.service.project == volume.key.project && has(t))
+        self.tasks_using(volume).next().is_some()
     }
 }

@@ -184,6 +184,13 @@ fn fixtures() -> Vec<Fixture> {
         apply(&mut without_node, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
     }
     assert!(without_node.was_node_removed(proto::id::NodeId(1)), "the fixture has what it is for");
+    let mut with_inventory = labelled.clone();
+    say(&mut with_inventory, orchestrator_engine::Command::RaiseVersion { to: 11 });
+    for (name, command) in super::sample_data::commands() {
+        let stamped = Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command };
+        let outcome = apply(&mut with_inventory, &stamped);
+        assert!(!matches!(outcome, orchestrator_engine::Outcome::Rejected(_)), "{name}: {outcome:?}");
+    }
     let batch = Batch {
         version: 1,
         at: Time(1_000),
@@ -211,6 +218,7 @@ fn fixtures() -> Vec<Fixture> {
         snapshot("restarted-9", restarted),
         snapshot("slot-volumes-10", keeping),
         snapshot("without-node-10", without_node),
+        snapshot("inventory-11", with_inventory),
     ];
     let commands = sample::every_command()
         .into_iter()
@@ -230,6 +238,7 @@ fn fixtures() -> Vec<Fixture> {
     all.push(command("put-project-names-10", sample::project_with_names_as_compose_has_them()));
     all.extend(sample::commands_of_node_removal().into_iter().map(|(name, c)| command(name, c)));
     all.extend(super::sample_hosts::commands().into_iter().map(|(name, c)| command(name, c)));
+    all.extend(super::sample_data::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::images().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));
     let (_, scale) = sample::every_command().swap_remove(6);

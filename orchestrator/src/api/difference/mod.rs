@@ -12,7 +12,7 @@ use crate::engine::model::Service;
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 39] = [
+const WORDS: [(&str, &str); 40] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -49,6 +49,7 @@ const WORDS: [(&str, &str); 39] = [
     ("health", "healthcheck"),
     ("failover.lost_after_ms", "x-wherry.lost_after"),
     ("failover", "x-wherry"),
+    ("shared_storage", "x-wherry.shared_storage"),
     ("drain_ms", "x-wherry.drain"),
     ("drain_fixed", "x-wherry.drain"),
     ("named_volumes", "volumes"),

@@ -5,6 +5,8 @@
 mod defaults;
 mod values;
 
+use crate::access::Caller;
+use crate::engine::admission::data::ownership::of_other_compose_projects;
 use proto::convert::{ConvertError, required};
 use proto::id::ServiceKey;
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
@@ -23,8 +25,12 @@ pub(super) use values::admit_process;
 const PROJECT_MAX_BYTES: usize = LOG_ENTRY_MAX_BYTES - 2_048;
 
 /// The command for a request, and notices for its caller; or everything that is wrong with it.
-pub(super) fn admit(request: v1::ApplyProjectRequest, state: &State) -> Result<(Command, Vec<String>), Status> {
-    let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, request: _ } = request;
+pub(super) fn admit(
+    request: v1::ApplyProjectRequest,
+    state: &State,
+    caller: &Caller,
+) -> Result<(Command, Vec<String>), Status> {
+    let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, .. } = request;
     let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
     let notices = fill_defaults(&mut wire);
     let mut problems = values::check(&wire);
@@ -34,6 +40,9 @@ pub(super) fn admit(request: v1::ApplyProjectRequest, state: &State) -> Result<(
     })?;
     if !wait_for_capacity {
         problems.extend(oversized(&spec, state));
+    }
+    if caller.project().is_some() {
+        problems.extend(field_paths::located(&of_other_compose_projects(state, &spec), field_paths::APPLY));
     }
     let kept = state.services_of(&spec.name).filter(|s| !prune && !spec.services.contains_key(&s.key.service));
     let counts = spec.services.values().chain(kept.map(|s| &*s.spec)).map(|service| service.replicas);

@@ -18,12 +18,16 @@ const TIME_MS: RangeInclusive<u64> = 0..=100 * 365 * 86_400_000;
 const BYTES_MAX: u64 = 1 << 50;
 const CPU_MILLIS: RangeInclusive<u64> = 0..=1 << 32;
 
+/// A volume's name is that of a directory.
+const VOLUME_NAME_MAX: usize = 255;
+
 /// What a text must be, in words and as a test.
 type Form = (&'static str, fn(&str) -> bool);
 
 const PATH: Form = ("an absolute path", |text| text.starts_with('/') && !text.contains('\0'));
 const HOST: Form = ("a host name", is_host_name);
 const NAME: Form = ("a name of letters, digits, `.`, `_` and `-`", is_docker_name);
+const VOLUME: Form = ("the name of a volume", |text| is_docker_name(text) && text.len() <= VOLUME_NAME_MAX);
 const WORD: Form = ("one word", |text| !text.contains(|c: char| c.is_whitespace() || c.is_control()));
 const VARIABLE: Form = ("the name of a variable", is_variable);
 const IMAGE: Form = ("the name of an image", is_reference);
@@ -38,6 +42,10 @@ fn is_reference(text: &str) -> bool {
     is_image(text) && tag != Some("") && !last.is_empty() && !last.contains(char::is_uppercase)
 }
 
+fn is_volume_key(text: &str) -> bool {
+    (1..=VOLUME_NAME_MAX).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+}
+
 /// Docker takes an empty text as not set.
 fn filled(text: &Option<String>) -> Option<&String> {
     text.as_ref().filter(|text| !text.is_empty())
@@ -49,6 +57,15 @@ pub(super) fn check(project: &v1::ProjectSpec) -> Vec<v1::FieldProblem> {
     for (name, service) in &project.services {
         let at = format_args!("project.services.{}", shorten(name, ECHO_MAX_BYTES));
         checker.within(at, [service], |checker, service| checker.service(service, &networks));
+    }
+    for (key, volume) in &project.volumes {
+        let at = format_args!("project.volumes.{}", shorten(key, ECHO_MAX_BYTES));
+        checker.within(at, [volume], |checker, volume| {
+            checker.require("key", is_volume_key(key), "may have only letters, digits, `.`, `_` and `-`");
+            checker.texts("docker_name", &volume.docker_name, VOLUME);
+            checker.texts("driver", &volume.driver, WORD);
+            checker.no_nul("driver_opts", volume.driver_opts.iter().flat_map(|(key, value)| [key, value]));
+        });
     }
     checker.problems
 }
@@ -128,6 +145,11 @@ impl Checker {
         }
         self.texts("aliases", service.aliases.values().flat_map(|list| &list.items), HOST);
         self.texts("links", service.links.keys(), HOST);
+        self.texts(
+            "shared_storage",
+            &service.shared_storage,
+            ("a volume's key or an absolute path", |t| is_volume_key(t) || PATH.1(t)),
+        );
         self.range("drain_ms", service.drain_ms, TIME_MS);
         self.within("update", &service.update, Self::update);
         self.within("rollback", &service.rollback, Self::update);
@@ -226,6 +248,9 @@ impl Checker {
         let mut targets = BTreeSet::new();
         self.each("mounts", &container.mounts, |checker, mount| {
             checker.require("target", targets.insert(&mount.target), "something else is mounted there");
+            let is_inside =
+                |path: &str| !path.starts_with('/') && !path.contains('\0') && path.split('/').all(|p| p != "..");
+            checker.texts("subpath", &mount.subpath, ("a relative path inside the volume", is_inside));
             match &mount.source {
                 Some(v1::mount::Source::Bind(bind)) => checker.texts("bind.path", [&bind.path], PATH),
                 Some(v1::mount::Source::Image(image)) => checker.texts("image", [image], IMAGE),

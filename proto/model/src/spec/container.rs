@@ -216,6 +216,39 @@ const FILE_ENDINGS: [&str; 50] = [
     "yml",
     "zip",
 ];
+/// Host directories that belong to the system, with everything below them.
+const SYSTEM_TREES: [&str; 9] = [
+    "/dev",
+    "/proc",
+    "/sys",
+    "/run",
+    "/var/run",
+    "/tmp/.X11-unix",
+    "/lib/modules",
+    "/var/lib/docker",
+    "/etc/ssl/certs",
+];
+/// Host paths that belong to the system, although a directory below one may hold data. The first is `/`.
+const SYSTEM_DIRECTORIES: [&str; 6] = ["", "/etc", "/tmp", "/var/log", "/etc/localtime", "/etc/timezone"];
+/// Directories that well-known images only read. Others below `/etc` may be written, such as `/etc/letsencrypt`.
+const CONFIGURATION_TARGETS: [&str; 16] = [
+    "/docker-entrypoint-initdb.d",
+    "/docker-entrypoint.d",
+    "/etc/apache2",
+    "/etc/caddy",
+    "/etc/grafana",
+    "/etc/haproxy",
+    "/etc/mysql",
+    "/etc/nginx",
+    "/etc/postgresql",
+    "/etc/prometheus",
+    "/etc/ssl",
+    "/usr/local/etc",
+    "/usr/share/caddy",
+    "/usr/share/fonts",
+    "/usr/share/nginx",
+    "/usr/share/zoneinfo",
+];
 /// Extensions of database files.
 const DATA_ENDINGS: [&str; 3] = [".db", ".sqlite", ".sqlite3"];
 /// Commonly mounted files that have no extension.
@@ -231,16 +264,23 @@ impl Mount {
         }
     }
 
-    /// The host path of a writable bind mount that may hold data, which two instances at once could corrupt. Sockets,
-    /// devices and typical configuration paths are excluded.
-    pub fn data_path(&self) -> Option<&str> {
+    /// The source of a bind mount without a final slash, unless every host has it: devices, sockets and the like.
+    pub fn host_path(&self) -> Option<&str> {
         let MountSource::Bind { path, .. } = &self.source else { return None };
-        let is_below = |path: &str, dirs: &[&str]| dirs.iter().any(|dir| Path::new(path).starts_with(dir));
-        let is_read = self.read_only
-            || is_below(path, &["/dev", "/proc", "/sys", "/run", "/var/run", "/tmp/.X11-unix", "/lib/modules"])
-            || is_below(&self.target, &["/etc", "/docker-entrypoint-initdb.d", "/usr/share", "/usr/local/etc"])
-            || is_file(&self.target) && !DATA_ENDINGS.iter().any(|ending| self.target.ends_with(ending));
-        (!is_read).then_some(path)
+        Mount::name_of_path(path)
+    }
+
+    /// `host_path` for any container's bind mount.
+    pub fn name_of_path(path: &str) -> Option<&str> {
+        let path = path.trim_end_matches('/');
+        let is_system = is_below(path, &SYSTEM_TREES) || SYSTEM_DIRECTORIES.contains(&path) || path.ends_with(".sock");
+        (!is_system).then_some(path)
+    }
+
+    /// The host path of a writable bind mount that may hold data. This is the one rule for it: such a path ties a task
+    /// to its node, and two containers of a slot never have it at once. Typical configuration is not data.
+    pub fn data_path(&self) -> Option<&str> {
+        self.host_path().filter(|_| !self.read_only && !is_configuration(&self.target))
     }
 
     /// The bind source that must already exist on the host. Only directories with `create` are created automatically.
@@ -250,6 +290,16 @@ impl Mount {
             _ => None,
         }
     }
+}
+
+/// Whether a path in a container is one that typically has configuration.
+pub fn is_configuration(target: &str) -> bool {
+    is_below(target, &CONFIGURATION_TARGETS)
+        || is_file(target) && !DATA_ENDINGS.iter().any(|ending| target.ends_with(ending))
+}
+
+fn is_below(path: &str, directories: &[&str]) -> bool {
+    directories.iter().any(|directory| Path::new(path).starts_with(directory))
 }
 
 /// Guesses whether a path is a file. If it is missing, Docker would create a directory there and break the program.
@@ -362,13 +412,13 @@ pub struct Limits {
 }
 
 impl ContainerSpec {
-    /// Describes the first writable persistent mount (a volume or a host path other than a socket), for messages.
+    /// Describes the first writable persistent mount (a volume or a `Mount::data_path`), for messages.
     pub fn written(&self) -> Option<String> {
         self.mounts.iter().filter(|m| !m.read_only).find_map(|m| match &m.source {
             MountSource::Volume { name, .. } => Some(format!("volume `{name}`")),
             MountSource::Anonymous => Some(format!("the volume at `{}`", m.target)),
-            MountSource::Bind { path, .. } if !path.ends_with(".sock") => Some(format!("`{path}` on its host")),
-            MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Image { .. } => None,
+            MountSource::Bind { .. } => m.data_path().map(|path| format!("`{path}` on its host")),
+            MountSource::Tmpfs { .. } | MountSource::Image { .. } => None,
         })
     }
 
@@ -396,8 +446,11 @@ mod tests {
         };
         assert!(data("/srv/db", "/var/lib/postgresql/data", false));
         assert!(data("/srv/app.sqlite3", "/app/app.sqlite3", false));
+        assert!(data("/srv/es", "/usr/share/elasticsearch/data", false));
+        assert!(data("/etc/letsencrypt", "/etc/letsencrypt", false));
         for (path, target, read_only) in [
             ("/srv/db", "/data", true),
+            ("/", "/host", false),
             ("/var/run/docker.sock", "/var/run/docker.sock", false),
             ("/srv/conf.d", "/etc/nginx/conf.d", false),
             ("/srv/init", "/docker-entrypoint-initdb.d", false),

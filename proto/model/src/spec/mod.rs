@@ -25,6 +25,7 @@ use crate::route::Route;
 pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
+    is_configuration,
 };
 pub use failover::{Failover, OnLost};
 pub use hooks::{Hook, Hooks};
@@ -57,7 +58,11 @@ impl ProjectSpec {
 
     /// The same for a State of an earlier version: a default that it does not know is the default of then.
     pub fn for_version(mut self, version: u32) -> ProjectSpec {
-        let unknown = |s: &&mut ServiceSpec| s.restart == RestartPolicy::UnlessComplete {} && version < COMPLETES;
+        let unknown = |s: &&mut ServiceSpec| match s.restart {
+            RestartPolicy::UnlessComplete {} => version < COMPLETES,
+            RestartPolicy::UnlessStopped {} => version < versions::UNLESS_STOPPED,
+            RestartPolicy::Always | RestartPolicy::OnFailure { .. } | RestartPolicy::No => false,
+        };
         self.services.values_mut().filter(unknown).for_each(|s| s.restart = RestartPolicy::Always);
         for service in self.services.values_mut().filter(|_| version < CONNECTIVITY) {
             service.connectivity.take_if(|connectivity| !connectivity.is_binding());
@@ -113,6 +118,9 @@ pub struct ServiceSpec {
     pub drain_fixed: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub failover: Failover,
+    /// Host paths, and volumes by the manifest's names, that hold the same data on every node that has them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shared_storage: BTreeSet<String>,
     /// What its containers call other services of its project, in lower case.
     #[serde(default, skip_serializing_if = "is_default")]
     pub links: BTreeMap<String, ServiceName>,
@@ -131,6 +139,11 @@ impl ServiceSpec {
         let files = self.container.files.iter().map(|file| (file.kind, file.name.as_str(), file.digest.clone()));
         let secrets = self.routes.iter().flat_map(|route| &route.certificate);
         files.chain(secrets.map(|secret| (BlobKind::Secret, secret.name.as_str(), BlobDigest(secret.digest.clone()))))
+    }
+
+    /// Whether `shared_storage` names a volume's key, or a host path or a directory above it.
+    pub fn is_shared_storage(&self, key_or_path: &str) -> bool {
+        self.shared_storage.iter().any(|shared| std::path::Path::new(key_or_path).starts_with(shared))
     }
 
     /// How many tasks it has, in words: `3`, or `one on each node`.
@@ -290,6 +303,8 @@ pub enum RestartPolicy {
     ///
     /// With braces it is written as a map, whose key says which version knows it (`versions`).
     UnlessComplete {},
+    /// Like `Always`, but a container that somebody stops with Docker's own commands stays stopped.
+    UnlessStopped {},
 }
 
 // === impl RestartPolicy ===
@@ -298,16 +313,21 @@ impl RestartPolicy {
     /// Is a process complete that ended with 0? `by_itself`: nobody had asked it to.
     pub fn completes(self, by_itself: bool) -> bool {
         match self {
-            RestartPolicy::Always => false,
+            RestartPolicy::Always | RestartPolicy::UnlessStopped {} => false,
             RestartPolicy::UnlessComplete {} => by_itself,
             RestartPolicy::OnFailure { .. } | RestartPolicy::No => true,
         }
     }
 
+    /// Whether a process is started again whatever its exit code.
+    pub fn never_completes(self) -> bool {
+        !self.completes(true)
+    }
+
     /// Is a process that failed so many times in a row started again?
     pub fn starts_again(self, failures: u32) -> bool {
         match self {
-            RestartPolicy::Always | RestartPolicy::UnlessComplete {} => true,
+            RestartPolicy::Always | RestartPolicy::UnlessComplete {} | RestartPolicy::UnlessStopped {} => true,
             RestartPolicy::OnFailure { max } => max == 0 || failures <= max,
             RestartPolicy::No => false,
         }
@@ -508,6 +528,7 @@ impl Default for ServiceSpec {
             labels: BTreeMap::new(),
             drain_ms: DRAIN_DEFAULT_MS,
             drain_fixed: false,
+            shared_storage: BTreeSet::new(),
             routes: Vec::new(),
             failover: Failover::default(),
             links: BTreeMap::new(),

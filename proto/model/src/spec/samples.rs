@@ -255,6 +255,7 @@ pub fn service() -> ServiceSpec {
             .into(),
         }),
         drain_fixed: true,
+        shared_storage: ["/mnt/nfs".to_owned()].into(),
         routes: vec![crate::route::Route {
             middlewares: vec![crate::route::Middleware::COMPRESS],
             name: "web".into(),

@@ -9,6 +9,7 @@ use super::ProjectSpec;
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
+pub(super) const UNLESS_STOPPED: u32 = 11;
 
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
 const ADDED: &[(&str, u32)] = &[
@@ -30,7 +31,9 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.links", 10),
     ("services.*.ports.among", 10),
     ("services.*.restart.unless_complete", 10),
+    ("services.*.restart.unless_stopped", UNLESS_STOPPED),
     ("services.*.routes", 10),
+    ("services.*.shared_storage", 11),
     ("volumes.*.driver", 10),
     ("volumes.*.driver_opts", 10),
 ];
@@ -82,6 +85,7 @@ mod tests {
             whole.clone(),
             with(RestartPolicy::No, HealthSpec::FromImage),
             with(RestartPolicy::UnlessComplete {}, HealthSpec::FromImage),
+            with(RestartPolicy::UnlessStopped {}, HealthSpec::FromImage),
             with(RestartPolicy::Always, check(exec)),
             with(RestartPolicy::Always, check(Probe::Tcp { port: 1 })),
             with(RestartPolicy::Always, check(Probe::Grpc { port: 1, service: String::new() })),
@@ -161,7 +165,7 @@ mod tests {
     #[test]
     fn what_is_inside_counts() {
         let all = samples();
-        assert_eq!((needed(&all[0]), needed(&all[1])), (Some(10), None));
+        assert_eq!((needed(&all[0]), needed(&all[1])), (Some(11), None));
         assert_eq!(needed(&all[2]), Some(10), "a variant of the restart policy");
     }
 

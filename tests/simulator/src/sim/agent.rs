@@ -2,6 +2,7 @@
 //!
 //! Judgements are the production engine's; this file only does what needs a runtime there.
 
+use agent::engine::Removal;
 use agent::engine::health::{CheckSchedule, Effective, Sample, effective};
 use agent::engine::{Action, Memory, Observed, diff, next_deadline, orphans, own_endpoints};
 use agent::reporter::Outbox;
@@ -460,7 +461,7 @@ impl World {
     /// A volume's removal was answered.
     pub(super) fn volume_ended(&mut self, agent: usize, name: &str, done: bool) {
         let (now, _) = self.clocks(agent);
-        self.agents[agent].memory.settle_volume(name, done, now);
+        self.agents[agent].memory.settle_volume(name, if done { Removal::Done } else { Removal::Failed }, now);
         self.turn(agent);
     }
 
@@ -575,6 +576,7 @@ impl World {
             disk_problem: String::new(),
             certificate_problem: String::new(),
             gateway_problem: String::new(),
+            kept_volumes: Vec::new(),
         }
     }
 

@@ -66,6 +66,7 @@ impl Docker {
             spec_hash: String::new(),
             volumes: BTreeMap::new(),
             state: ContainerState::Running { started_at: Wall(1), pid: 1 },
+            drift: None,
         };
         let foreign =
             Real { shown, foreign: true, image: "other".into(), address: None, ports: Vec::new(), runs: 1, began: 0 };
@@ -94,6 +95,7 @@ impl Docker {
             spec_hash: made_for.spec_hash.clone(),
             volumes: volumes(made_for, handed_over),
             state: ContainerState::Created,
+            drift: None,
         };
         let made = Real {
             shown,

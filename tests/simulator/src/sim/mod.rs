@@ -16,6 +16,7 @@
 pub mod agent;
 pub mod calls;
 pub mod council;
+pub mod data;
 pub mod docker;
 pub mod end;
 pub mod event;

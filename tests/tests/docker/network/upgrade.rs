@@ -38,9 +38,11 @@ fn start(cluster: &Cluster, at: usize) {
 fn manifest() -> String {
     let hello = |name: &str, keys: &str| running(name, "exec /shop hello", keys);
     let local = |at| {
-        hello(&format!("local{at}"), &format!("deploy: {{placement: {{constraints: [node.labels.host == h{at}]}}}}"))
+        let placed = format!("deploy: {{placement: {{constraints: [node.labels.host == h{at}]}}}}");
+        hello(&format!("local{at}"), &format!("{placed} | volumes: ['data{at}:/data', /anonymous]"))
     };
     project("p", &[hello("web", "deploy: {mode: global} | ports: ['8000:8080']"), local(0), local(1), local(2)])
+        + "volumes: {data0: {}, data1: {}, data2: {}}"
 }
 
 #[test]
@@ -118,5 +120,7 @@ fn hosts_are_upgraded_one_by_one_under_load() {
         ));
         tally.assert_spotless();
     }
+    let measured = cluster.hosts[0].ctl(&["volume", "list"]).expect(0).out;
+    assert!(measured.matches("p/local").count() == 9 && !measured.contains("unknown"), "{measured}");
     assert_eq!(containers(&cluster), before, "same containers, same start times");
 }

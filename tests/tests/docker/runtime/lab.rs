@@ -159,7 +159,9 @@ impl Lab {
                 ready_within_ms: 120_000,
                 fenced: false,
                 depends_on: Default::default(),
+                data_checks: Vec::new(),
             },
+            image_id: String::new(),
         }
     }
 

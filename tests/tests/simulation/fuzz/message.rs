@@ -88,6 +88,11 @@ fn agent_message(state: &State, bytes: &[u8]) {
         | v1::agent_message::Message::Images(_)
         | v1::agent_message::Message::LoadedEndpoints(_)
         | v1::agent_message::Message::RenewLeases(_) => {}
+        v1::agent_message::Message::Data(inventory) => {
+            if let Ok(inventory) = inventory.try_into() {
+                submit(state, Command::ReportInventory { node, inventory: Box::new(inventory) });
+            }
+        }
         v1::agent_message::Message::Conditions(conditions) => {
             if let Ok(conditions) = NodeConditions::try_from(conditions) {
                 submit(state, Command::ReportConditions { node, conditions });

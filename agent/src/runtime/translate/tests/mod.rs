@@ -51,7 +51,9 @@ fn request(container: ContainerSpec) -> CreateRequest {
             ready_within_ms: 120_000,
             fenced: false,
             depends_on: Default::default(),
+            data_checks: Vec::new(),
         },
+        image_id: String::new(),
     }
 }
 
@@ -168,6 +170,7 @@ fn our_labels_win() {
         ("wherry.generation", "3"),
         ("wherry.container", "main"),
         ("wherry.spec-hash", hash.as_str()),
+        ("wherry.address", "10.210.3.9"),
         ("tier", "front"),
         ("wherryx", "y"),
     ];

@@ -95,12 +95,13 @@ fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {
     };
     state.address_cooldowns.remove(&task.addresses[0]);
     state.next_task = state.next_task.max(task.id.0 + 1);
+    crate::apply::volume::record_adopted(state, &service, &task);
     state.insert_task(task);
-    plan::create_volumes(state, &service, node);
 }
 
 /// Volumes that no task has, such as a stopped database's: its next task must find it. A second copy of a volume that
-/// State knows is used only if the first was not found. `found` has the volumes of the nodes in `listed`.
+/// State knows is abandoned if a task has the first. Otherwise it may be the newer one, and an operator must choose.
+/// `found` has the volumes of the nodes in `listed`.
 fn adopt_idle_volumes(state: &mut State, found: &OrdMap<VolumeKey, String>, listed: &BTreeSet<NodeId>) {
     let known = state.clone();
     let names: BTreeSet<_> = known.volumes().map(|volume| (volume.key.node, &volume.docker_name)).collect();
@@ -114,10 +115,10 @@ fn adopt_idle_volumes(state: &mut State, found: &OrdMap<VolumeKey, String>, list
         let live = known.volumes_named(&key.project, &key.name).filter(|copy| !copy.abandoned);
         let (gone, present): (Vec<_>, Vec<_>) = live.partition(|copy| is_gone(copy));
         for copy in gone {
-            state.volumes.insert(copy.key.clone(), Arc::new(Volume { abandoned: true, ..(**copy).clone() }));
+            state.insert_volume(Volume { abandoned: true, ..(**copy).clone() });
         }
-        let volume = Volume { abandoned: !present.is_empty(), ..state.new_volume(key.clone(), docker_name.clone()) };
-        state.volumes.insert(key.clone(), Arc::new(volume));
+        let abandoned = present.iter().any(|copy| !known.has_inventories() || known.is_volume_used(copy));
+        state.insert_volume(Volume { abandoned, ..state.new_volume(key.clone(), docker_name.clone()) });
     }
 }
 
@@ -128,9 +129,9 @@ fn follow_volumes(state: &mut State, key: &ServiceKey) {
     let is_current = |task: &&Arc<Task>| {
         now.tasks_in(&task.service, task.slot).filter(|t| t.is_wanted()).last().is_some_and(|last| last.id == task.id)
     };
-    let used = now.tasks_of(key).filter(is_current).flat_map(|task| now.volumes_of(task));
+    let used = now.tasks_of(key).filter(is_current).flat_map(|task| now.tying_volumes(task));
     for copy in used.flat_map(|volume| now.volumes_named(&key.project, &volume.key.name)) {
-        let mut in_use = now.tasks_on(copy.key.node).filter(is_current).flat_map(|task| now.volumes_of(task));
+        let mut in_use = now.tasks_on(copy.key.node).filter(is_current).flat_map(|task| now.tying_volumes(task));
         let is_unused = in_use.all(|volume| volume.key != copy.key);
         if let Some(volume) = state.volumes.get_mut(&copy.key).map(Arc::make_mut) {
             // A node that comes late does not undo what an operator has decided meanwhile.

@@ -60,6 +60,7 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::Run { .. }
             | Command::SteerRollout { .. }
             | Command::ChangeVolume { .. }
+            | Command::GrantVolume { .. }
     );
     let why = "the cluster was restored and has not taken over what runs; run `ctl cluster adopt` first";
     (changes_tasks && state.is_paused()).then(|| Outcome::Rejected(Rejection::WrongState(why.to_owned())))
@@ -83,6 +84,8 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     state.removed_nodes.clear();
     // A volume that was being deleted may have been made again since, with new data. A lock would stop its task.
     edit_all(&mut state.volumes, |volume| (volume.removing, volume.locked_until) = (false, None));
+    // A node that has answered a question must answer it again.
+    edit_all(&mut state.inventories, |inventory| inventory.asked.clear());
     edit_all(&mut state.projects, |project| project.deletion.iter_mut().for_each(|deletion| deletion.volumes = false));
     let down = Reachability::Down { since: state.clock, since_wall: state.wall };
     edit_all(&mut state.nodes, |node| (node.reachability, node.brake, node.refill_at) = (down, Brake::Off, None));

@@ -1,0 +1,126 @@
+//! Takes the node's inventory: asks Docker for volumes and containers, and looks at their directories on the host.
+
+use bollard::query_parameters::EventsOptions;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use proto::inventory::{Inventory, is_path};
+use proto::label;
+use std::collections::{BTreeSet, HashMap};
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::task::spawn_blocking;
+
+use super::super::translate::inventory::{Draft, draft};
+use super::super::{DataHint, Identity, RuntimeError, Scope};
+use super::DockerRuntime;
+use super::failure::Object;
+
+/// Volumes inspected, or host paths looked at, at once.
+const AT_ONCE: usize = 8;
+/// A host path whose file system is silent for so long, such as a hung NFS mount, is taken to exist and to have data.
+const PATH_WITHIN: Duration = Duration::from_secs(5);
+const ACTIONS: [&str; 7] = ["create", "destroy", "mount", "unmount", "start", "die", "rename"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Content {
+    Absent,
+    Empty,
+    /// It has files, or that cannot be ruled out.
+    Some,
+}
+
+impl DockerRuntime {
+    pub(super) async fn take_inventory(
+        &self,
+        identity: &Identity,
+        asked: &BTreeSet<String>,
+        scope: Scope,
+    ) -> Result<Inventory, RuntimeError> {
+        let (volumes, filters) = match scope {
+            Scope::All => (self.all_volumes().await?, HashMap::new()),
+            Scope::Asked => {
+                let names = Vec::from_iter(asked.iter().filter(|name| !is_path(name)).cloned());
+                let looks = stream::iter(names).map(|name| async move { self.volume(&name).await });
+                let volumes: Vec<_> = looks.buffered(AT_ONCE).try_collect().await?;
+                let running = ["running", "paused", "restarting"].map(str::to_owned).to_vec();
+                (volumes.into_iter().flatten().collect(), HashMap::from([("status".to_owned(), running)]))
+            }
+        };
+        let Draft { mut inventory, directories } = draft(identity, asked, volumes, &self.listed(filters).await?);
+        if scope == Scope::Asked {
+            inventory.compose.clear();
+            inventory.found.retain(|name, _| asked.contains(name));
+        }
+        let paths = Vec::from_iter(inventory.found.keys().filter(|name| is_path(name)).cloned());
+        let looks = stream::iter(paths).map(|path| async move { (path.clone(), self.path_content(path).await) });
+        let mut contents: Vec<(String, Content)> = looks.buffer_unordered(AT_ONCE).collect().await;
+        // The agent may not see Docker's directory, so a volume is never absent for that.
+        let empty = move || Vec::from_iter(directories.into_iter().filter(|(_, dir)| content(dir) == Content::Empty));
+        contents.extend(spawn_blocking(empty).await.into_iter().flatten().map(|(name, _)| (name, Content::Empty)));
+        for (name, content) in contents {
+            if content == Content::Absent {
+                inventory.found.remove(&name);
+            } else if let Some(found) = inventory.found.get_mut(&name) {
+                found.is_empty = content == Content::Empty && !found.users.iter().any(|user| user.running);
+            }
+        }
+        Ok(inventory)
+    }
+
+    fn stalled_paths(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.shared.stalled_paths.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A stalled path is not looked at again until it has answered, since each look occupies a thread.
+    async fn path_content(&self, path: String) -> Content {
+        if self.stalled_paths().contains(&path) {
+            return Content::Some;
+        }
+        let own = path.clone();
+        let mut look = spawn_blocking(move || content(Path::new(&own)));
+        if let Ok(content) = tokio::time::timeout(PATH_WITHIN, &mut look).await {
+            return content.unwrap_or(Content::Some);
+        }
+        self.stalled_paths().insert(path.clone());
+        let runtime = self.clone();
+        tokio::spawn(async move {
+            let _ = look.await;
+            runtime.stalled_paths().remove(&path);
+        });
+        Content::Some
+    }
+
+    pub(super) async fn data_events(&self) -> Result<BoxStream<'static, DataHint>, RuntimeError> {
+        // With `since`, Docker replays events that occur while the subscription is being set up.
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let filters = HashMap::from([
+            ("type".to_owned(), ["volume", "container"].map(str::to_owned).to_vec()),
+            ("event".to_owned(), ACTIONS.map(str::to_owned).to_vec()),
+        ]);
+        let since = Some(format!("{}.{:09}", since.as_secs(), since.subsec_nanos()));
+        let options = EventsOptions { since, filters: Some(filters), ..EventsOptions::default() };
+        let ping = |docker: bollard::Docker| async move { docker.ping().await.map(|_| docker) };
+        let docker = self.call("stream events", Object::Engine, self.deadlines().look, ping).await?;
+        let events = docker.events(Some(options)).take_while(|event| std::future::ready(event.is_ok()));
+        let hints = events.map(|event| {
+            let attributes = event.ok().and_then(|event| event.actor?.attributes).unwrap_or_default();
+            if attributes.contains_key(label::TASK) { DataHint::Task } else { DataHint::Any }
+        });
+        Ok(hints.boxed())
+    }
+}
+
+fn content(path: &Path) -> Content {
+    let is_empty = match std::fs::metadata(path) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Content::Absent,
+        Err(_) => false,
+        Ok(metadata) if !metadata.is_dir() => metadata.len() == 0,
+        // A new file system has this directory.
+        Ok(_) => {
+            std::fs::read_dir(path).is_ok_and(|mut all| all.all(|e| e.is_ok_and(|e| e.file_name() == "lost+found")))
+        }
+    };
+    if is_empty { Content::Empty } else { Content::Some }
+}

@@ -1,0 +1,209 @@
+//! `ctl apply --take-over` and `ctl hand-back`: moves a project from Docker Compose into the cluster, and back.
+//!
+//! # Guarantees
+//! Nothing is stopped before the plan is known to be good and all nodes have their images. Compose's containers and the
+//! cluster's never run at the same time. No volume is removed. If ctl is interrupted, either command can be run next.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use proto::spec::ProjectSpec;
+use proto::v1::{self, TakeOverStep};
+
+use super::delete::confirm;
+use super::submit;
+use super::wait::{self, WaitOutcome};
+use crate::args::HandBackArgs;
+use crate::client::{CallError, Client};
+use crate::exit::{Exit, Failure};
+use crate::session::Session;
+use compose::Loaded;
+
+/// How long the node may take to report that Compose's containers have stopped.
+const REPORTED_WITHIN: Duration = Duration::from_secs(20);
+const ASK_EVERY: Duration = Duration::from_millis(100);
+/// How long the tasks of a failed release may take to stop.
+const UNDO_WITHIN: Duration = Duration::from_secs(300);
+
+/// A project whose containers under Compose are retired.
+#[derive(Debug)]
+pub struct Retired {
+    project: String,
+    node: String,
+    host: String,
+}
+
+/// Retires Compose's containers and applies the manifest. If the cluster refuses it, they run again.
+pub async fn begin(
+    session: &mut Session,
+    client: &Client,
+    mut loaded: Loaded,
+) -> Result<(ProjectSpec, v1::ApplyProjectResponse, Retired), Failure> {
+    let spec = submit::complete(session, client, &mut loaded).await?;
+    let plan = client.plan((&spec).into(), false, true).await.map_err(|error| submit::locate(error, &loaded))?;
+    if plan.compose_node.is_empty() {
+        return Err(Failure::refused("the servers are too old for --take-over").hint("upgrade them"));
+    }
+    if let Some(slot) = plan.unplaced.first() {
+        let service = slot.service.as_ref().map_or("", |key| &key.service);
+        let lines = slot.filters.iter().map(|filter| format!("{}: {}", filter.example, filter.refusal));
+        return Err(Failure::refused(format!("`{service}` would have no node; nothing was changed")).lines(lines));
+    }
+    let snapshot = client.snapshot("", 0).await?;
+    let retired = Retired::new(spec.name.as_str(), &plan.compose_node, &snapshot);
+    session.terminal.say("pulling images while Docker Compose still runs the project");
+    pull(client, &spec, &plan, &snapshot).await?;
+    session.terminal.say(&format!("stopping the containers of Docker Compose on {}", retired.host));
+    let applied = async {
+        let depends_on = spec.services.iter().map(|(name, service)| {
+            (name.to_string(), v1::StringList { items: service.depends_on.keys().map(ToString::to_string).collect() })
+        });
+        client
+            .take_over(v1::TakeOverAction { depends_on: depends_on.collect(), ..retired.step(TakeOverStep::Retire) })
+            .await?;
+        apply_when_reported(client, &spec).await.map_err(|error| submit::locate(error, &loaded))
+    };
+    match applied.await {
+        Ok(answer) => {
+            session.terminal.server_notes(&answer.notices);
+            Ok((spec, answer, retired))
+        }
+        Err(failure) => Err(retired.restore_after(session, client, failure).await),
+    }
+}
+
+async fn pull(
+    client: &Client,
+    spec: &ProjectSpec,
+    plan: &v1::PlanProjectResponse,
+    snapshot: &v1::Snapshot,
+) -> Result<(), Failure> {
+    let mut by_node: BTreeMap<&str, Vec<v1::ContainerSpec>> = BTreeMap::new();
+    for (name, service) in &spec.services {
+        let own = &service.container;
+        // Only what names the image travels, since a stream's first message is small.
+        let image = proto::spec::ContainerSpec {
+            image: own.image.clone(),
+            image_id: own.image_id.clone(),
+            image_digest: own.image_digest.clone(),
+            platform: own.platform.clone(),
+            pull: own.pull,
+            ..Default::default()
+        };
+        for planned in plan.nodes.iter().filter(|planned| planned.service == name.as_str()) {
+            by_node.entry(&planned.node).or_default().push((&image).into());
+        }
+    }
+    let pull = async |(node, containers)| {
+        let target = Retired::new(spec.name.as_str(), node, snapshot);
+        let pulled = client.take_over(v1::TakeOverAction { containers, ..target.step(TakeOverStep::Pull) }).await;
+        pulled.map_err(|why| Failure::refused(format!("{}: {}", target.host, why.message)).hint("nothing was changed"))
+    };
+    try_join_all(by_node.into_iter().map(pull)).await.map(drop)
+}
+
+/// The cluster refuses the project until the node has reported that the containers are retired.
+async fn apply_when_reported(client: &Client, spec: &ProjectSpec) -> Result<v1::ApplyProjectResponse, CallError> {
+    let end = Instant::now() + REPORTED_WITHIN;
+    while matches!(client.plan(spec.into(), false, false).await, Err(CallError::Refused { .. })) && Instant::now() < end
+    {
+        tokio::time::sleep(ASK_EVERY).await;
+    }
+    client.apply(spec.into(), false, Some(0)).await
+}
+
+pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exit, Failure> {
+    let (client, project, ctl) = (session.client().await?, &args.project, session.ctl());
+    let nodes = client.volumes(project, false).await?.unwrap_or_default().retired_on;
+    let [node] = &nodes[..] else {
+        let how_many = if nodes.is_empty() { "no node has" } else { "several nodes have" };
+        return Err(Failure::refused(format!("{how_many} containers that were taken over from a project {project}"))
+            .hint(format!(
+                "run `{ctl} delete project {project}`, and then `docker compose up -d --force-recreate` on the node that has its volumes"
+            )));
+    };
+    let retired = Retired::new(project, node, &client.snapshot("", 0).await?);
+    client.take_over(retired.step(TakeOverStep::CheckRestore)).await?;
+    let question =
+        format!("Stop project {project} in the cluster, and start it under Docker Compose on {}?", retired.host);
+    if !args.yes && !confirm(session, &question, "nothing was changed")? {
+        return Ok(Exit::Refused);
+    }
+    retired.hand_back(session, &client, args.timeout).await?;
+    session.terminal.line(&format!("Docker Compose runs project {project} on {} again", retired.host))?;
+    session
+        .terminal
+        .say("its containers are those from before the take-over; `docker compose up -d` there applies later changes");
+    Ok(Exit::Done)
+}
+
+impl Retired {
+    fn new(project: &str, node: &str, snapshot: &v1::Snapshot) -> Retired {
+        let info = snapshot.nodes.iter().filter_map(|node| node.info.as_ref()).find(|info| info.id == node);
+        let host = info.map_or(node, |info| &info.hostname).to_owned();
+        Retired { project: project.to_owned(), node: node.to_owned(), host }
+    }
+
+    fn step(&self, step: TakeOverStep) -> v1::TakeOverAction {
+        v1::TakeOverAction {
+            project: self.project.clone(),
+            node: self.node.clone(),
+            step: step.into(),
+            ..Default::default()
+        }
+    }
+
+    /// Says what has become of Compose's containers, and passes the exit code on.
+    pub fn explain(&self, session: &mut Session, exit: Exit) -> Exit {
+        let (Retired { project, host, .. }, ctl) = (self, session.ctl());
+        session.terminal.notes([format!(
+            "Compose's containers on {host} are stopped and renamed. `{ctl} hand-back {project}` returns to them. Do not \
+             run `docker compose up` there; `docker compose down`, without -v, removes them for good"
+        )]);
+        exit
+    }
+
+    /// The release has failed: gives the project back to Compose, and adds to the failure how that went.
+    pub async fn undo(&self, session: &mut Session, client: &Client, release: u64, failure: Failure) -> Failure {
+        let projects = client.snapshot(&self.project, 0).await.map(|snapshot| snapshot.projects).unwrap_or_default();
+        // Somebody else's release is not ours to delete.
+        if projects.iter().any(|project| project.name == self.project && project.release != release) {
+            self.explain(session, failure.exit);
+            return failure;
+        }
+        session.terminal.say("the release is not ready; returning the project to Docker Compose");
+        let undone = self.hand_back(session, client, UNDO_WITHIN).await;
+        // The hints are about tasks that no longer exist.
+        self.with_outcome(session, Failure { hints: Vec::new(), ..failure }, undone)
+    }
+
+    /// The project was not applied, or that is not known; then the server refuses to restore the containers.
+    async fn restore_after(&self, session: &mut Session, client: &Client, failure: Failure) -> Failure {
+        self.with_outcome(session, failure, client.take_over(self.step(TakeOverStep::Restore)).await)
+    }
+
+    fn with_outcome(&self, session: &Session, failure: Failure, restored: Result<(), Failure>) -> Failure {
+        let Retired { project, host, .. } = self;
+        match restored {
+            Ok(()) => failure.lines([format!("Docker Compose runs project {project} on {host} again")]),
+            Err(why) => failure
+                .lines([format!("the containers of Docker Compose on {host} could not be restored: {}", why.message)])
+                .hint(format!("run `{} hand-back {project}`", session.ctl())),
+        }
+    }
+
+    async fn hand_back(&self, session: &mut Session, client: &Client, timeout: Duration) -> Result<(), Failure> {
+        match client.delete_project(&self.project, false).await {
+            Ok(_) | Err(CallError::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let ended = wait::until_gone(&mut session.terminal, client, &self.project, None, timeout).await?;
+        if !matches!(ended, WaitOutcome::Done(_)) {
+            let exit = wait::conclude(session, ended, timeout, &format!("deleting {}", self.project))?;
+            let again = format!("run `{} hand-back {}` again", session.ctl(), self.project);
+            return Err(Failure::new(exit, "the containers of Docker Compose are not started yet").hint(again));
+        }
+        client.take_over(self.step(TakeOverStep::Restore)).await
+    }
+}

@@ -1,0 +1,140 @@
+//! `ctl volume use`, `abandon`, `remove`, `share` and `allow-writer`: an operator's decisions about data.
+
+use std::time::{Duration, Instant};
+
+use proto::inventory::is_path;
+use proto::states::VolumeState;
+use proto::v1::{self, VolumeAction};
+
+use super::choice::{ChosenVolume, choose, copies, inventory, project_of, split};
+use crate::args::{VolumeChoice, VolumeRemoveArgs, VolumeUseArgs};
+use crate::command::delete::confirm;
+use crate::exit::{Exit, Failure};
+use crate::name::thing;
+use crate::output::volumes::{describe_copy, size};
+use crate::session::Session;
+
+const REMOVED_WITHIN: Duration = Duration::from_secs(120);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+fn agrees(session: &mut Session, choice: &VolumeChoice, effect: &str) -> Result<bool, Failure> {
+    Ok(choice.yes || confirm(session, &format!("{effect}. Go on?"), "nothing was changed")?)
+}
+
+pub(super) async fn abandon(session: &mut Session, choice: &VolumeChoice) -> Result<Exit, Failure> {
+    let ChosenVolume { client, volume, title } = choose(session, choice, true).await?;
+    let effect =
+        format!("{title}: its services start on another node without its data, and stay there if the node returns");
+    if !agrees(session, choice, &effect)? {
+        return Ok(Exit::Refused);
+    }
+    client.change_volume(&volume, VolumeAction::Abandon, "").await?;
+    session.terminal.line(&effect)?;
+    Ok(Exit::Done)
+}
+
+pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Result<Exit, Failure> {
+    let typed = &args.choice.volume;
+    let client = session.client().await?;
+    let (snapshot, _) = inventory(&client, "", false).await?;
+    // With a node, there need not be a copy to choose from.
+    let (volume, title) = match &args.choice.node {
+        Some(node) => {
+            let info = thing::node(node, &snapshot)?.info.clone().unwrap_or_default();
+            let (project, name) = (project_of(typed, &copies(&snapshot, typed))?.to_owned(), split(typed).1.to_owned());
+            (v1::Volume { project, name, node: info.id, ..Default::default() }, format!("{typed} on {}", info.hostname))
+        }
+        None => choose(session, &args.choice, true).await.map(|chosen| (chosen.volume, chosen.title))?,
+    };
+    let (action, effect) = match args.empty {
+        true => (VolumeAction::UseEmpty, format!("{title}: its services start there without any of its data")),
+        false => {
+            (VolumeAction::Use, format!("{title}: its services run on this copy, and any other is kept but not used"))
+        }
+    };
+    if !agrees(session, &args.choice, &effect)? {
+        return Ok(Exit::Refused);
+    }
+    client.change_volume(&volume, action, "").await?;
+    session.terminal.line(&effect)?;
+    Ok(Exit::Done)
+}
+
+pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Result<Exit, Failure> {
+    let ChosenVolume { client, volume, title } = choose(session, &args.choice, false).await?;
+    // Other commands take `shop/data` for `shop_data`, even if that key is gone. A removal does not guess.
+    if ![&volume.name, &volume.docker_name].iter().any(|name| *name == split(&args.choice.volume).1) {
+        let failure = Failure::refused(format!("there is no volume `{}`", args.choice.volume));
+        return Err(failure.hint(format!("there is {title}; `ctl volume list` shows what it holds")));
+    }
+    let is_it = |other: &&v1::Volume| (&other.node, &other.docker_name) == (&volume.node, &volume.docker_name);
+    if !args.choice.yes && session.terminal.can_ask {
+        let (snapshot, _) = inventory(&client, &volume.project, true).await?;
+        let same_name = snapshot.volumes.iter().filter(|other| other.docker_name == volume.docker_name);
+        let others =
+            Vec::from_iter(same_name.filter(|other| !is_it(other)).map(|other| describe_copy(&snapshot, other)));
+        let others = if others.is_empty() {
+            "it is the only copy".to_owned()
+        } else {
+            format!("there is also {}", others.join(", "))
+        };
+        let holds = snapshot.volumes.iter().find(is_it).map(size).unwrap_or_default();
+        let effect = match is_path(&volume.docker_name) {
+            true => format!("{title}: the cluster forgets it; its files stay"),
+            false => format!("{title}: its node deletes it with all its data (size: {holds}); {others}"),
+        };
+        if !agrees(session, &args.choice, &effect)? {
+            return Ok(Exit::Refused);
+        }
+    }
+    client
+        .change_volume(&volume, if args.force { VolumeAction::ForceRemove } else { VolumeAction::Remove }, "")
+        .await?;
+    let end = Instant::now() + REMOVED_WITHIN;
+    loop {
+        let records = client.snapshot(&volume.project, 0).await?.volumes;
+        let mut own = records
+            .iter()
+            .filter(is_it)
+            .filter(|v| v.name.trim_start_matches('@') == volume.name.trim_start_matches('@'));
+        match own.next().map(v1::Volume::state) {
+            None => break,
+            Some(Some(VolumeState::Removing)) if Instant::now() < end => tokio::time::sleep(LOOK_EVERY).await,
+            Some(Some(VolumeState::Removing)) => {
+                return Err(Failure::new(Exit::TimedOut, format!("{title} is still being removed"))
+                    .hint("see `ctl volume list`"));
+            }
+            Some(_) => return Err(Failure::refused(format!("{title} was not removed, because a container mounts it"))),
+        }
+    }
+    let (snapshot, _) = inventory(&client, "", false).await?;
+    let stays = is_path(&volume.docker_name) || snapshot.volumes.iter().any(|other| is_it(&other));
+    session.terminal.line(&format!("{title} is {}", if stays { "forgotten; its files stay" } else { "removed" }))?;
+    Ok(Exit::Done)
+}
+
+pub(super) async fn grant(
+    session: &mut Session,
+    typed: &str,
+    action: VolumeAction,
+    grantee: &str,
+) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    let (snapshot, _) = inventory(&client, "", false).await?;
+    let (project, name) = (project_of(typed, &copies(&snapshot, typed))?.to_owned(), split(typed).1.to_owned());
+    let request = v1::ChangeVolumeRequest {
+        project,
+        name,
+        action: action.into(),
+        grantee: grantee.to_owned(),
+        ..Default::default()
+    };
+    client.send_volume_change(request).await?;
+    session.terminal.line(&match action {
+        VolumeAction::Share => format!("project {grantee} may mount {typed}"),
+        VolumeAction::Unshare => format!("project {grantee} may no longer mount {typed}"),
+        VolumeAction::AllowWriter => format!("the container `{grantee}` may write to {typed} beside its tasks"),
+        _ => format!("the container `{grantee}` may no longer write to {typed} beside its tasks"),
+    })?;
+    Ok(Exit::Done)
+}

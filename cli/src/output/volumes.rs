@@ -1,0 +1,63 @@
+//! Volumes and host paths on a screen: the table of `ctl volume list`, and one copy in a sentence.
+
+use proto::inventory::is_path;
+use proto::states::VolumeState;
+use proto::v1;
+
+use super::size::bytes;
+use super::table::{Cell, Table};
+use crate::time::age_since;
+
+/// What commands call it: `PROJECT/NAME`, `PROJECT:/PATH`, or its name in Docker if it belongs to no project.
+pub fn title(volume: &v1::Volume) -> String {
+    match volume.project.as_str() {
+        "" => volume.name.clone(),
+        project => format!("{project}{}{}", if is_path(&volume.name) { ':' } else { '/' }, volume.name),
+    }
+}
+
+pub fn host<'a>(snapshot: &'a v1::Snapshot, volume: &'a v1::Volume) -> &'a str {
+    let info = snapshot.nodes.iter().filter_map(|node| node.info.as_ref()).find(|info| info.id == volume.node);
+    info.map_or(&volume.node, |info| &info.hostname)
+}
+
+pub fn size(volume: &v1::Volume) -> String {
+    match volume.size {
+        None if volume.state() == Some(VolumeState::Missing) => "-".to_owned(),
+        None => "unknown".to_owned(),
+        Some(v1::DataSize { bytes: count, partial }) => format!("{}{}", if partial { ">" } else { "" }, bytes(count)),
+    }
+}
+
+/// `shop/data on host-a (abandoned)`.
+pub fn describe_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
+    format!("{} on {} ({})", title(volume), host(snapshot, volume), volume.state)
+}
+
+pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {
+    let titles = ["NAME", "STATE", "NODE", "DOCKER NAME", "SIZE", "OWNER", "AGE", "USED BY", "ALLOWED"];
+    let columns = if wide { titles.len() } else { titles.len() - 1 };
+    let mut table = Table::new(&titles[..columns]);
+    let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
+    for volume in &snapshot.volumes {
+        let foreign = volume.foreign_users.iter().map(|user| match user.running {
+            true => user.name.clone(),
+            false => format!("{} (stopped)", user.name),
+        });
+        let users = Vec::from_iter(volume.services.iter().cloned().chain(foreign));
+        let mut row = vec![
+            title(volume).into(),
+            Cell::state(&volume.state),
+            host(snapshot, volume).into(),
+            volume.docker_name.as_str().into(),
+            size(volume).into(),
+            or_dash(volume.owner.clone()).into(),
+            age_since(snapshot.at_unix_ms, volume.created_at_unix_ms).into(),
+            or_dash(users.join(", ")).into(),
+            or_dash([&volume.shared_with[..], &volume.allowed_writers].concat().join(", ")).into(),
+        ];
+        row.truncate(columns);
+        table.row(row);
+    }
+    table
+}

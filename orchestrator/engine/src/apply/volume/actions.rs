@@ -1,0 +1,208 @@
+//! What operators do to one copy of a volume: abandon, remove, lock, move, or choose it.
+
+use proto_model::id::NodeId;
+use proto_model::inventory::{describe, is_path};
+
+use super::by_key;
+use super::edit::{abandon, forget, new_record, retry_blocked, update};
+use super::records::follow_manifest;
+use crate::apply::{Refused, done};
+use crate::command::VolumeAction;
+use crate::model::volume::title;
+use crate::model::{Volume, VolumeKey};
+use crate::outcome::{Outcome, Rejection};
+use crate::reason::Reason;
+use crate::state::State;
+
+/// How long a lock lasts unless it is prolonged.
+const LOCK_MS: u64 = 30_000;
+
+pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: VolumeAction) -> Outcome {
+    let checked = match state.has_inventories() {
+        true => record(state, key, action).and_then(|volume| check(state, &volume, action).map(|()| volume)),
+        false => by_key::check(state, key, action).map(|()| (*state.volumes[key]).clone()).map_err(str::to_owned),
+    };
+    let volume = match checked {
+        Ok(volume) => volume,
+        Err(why) => {
+            let why = format!("volume {} on {} {why}", key.title(), state.node_name(key.node));
+            return Outcome::Rejected(Rejection::WrongState(why));
+        }
+    };
+    state.insert_volume(volume.clone());
+    let until = state.clock.after_ms(LOCK_MS);
+    match action {
+        VolumeAction::Abandon => abandon(state, key),
+        VolumeAction::Remove if !state.has_inventories() => by_key::remove(state, key),
+        VolumeAction::Remove | VolumeAction::ForceRemove => remove(state, &volume),
+        VolumeAction::Lock => update(state, key, |volume| volume.locked_until = Some(until)),
+        VolumeAction::Unlock => update(state, key, |volume| volume.locked_until = None),
+        VolumeAction::MoveTo(node) => move_to(state, key, node),
+        VolumeAction::Use | VolumeAction::UseEmpty => choose(state, &volume, action == VolumeAction::UseEmpty),
+    }
+    follow_manifest(state, &key.project);
+    done(state, true)
+}
+
+/// The record of a copy, or a new one for a copy that only its node's inventory has.
+fn record(state: &State, key: &VolumeKey, action: VolumeAction) -> Result<Volume, String> {
+    const UNKNOWN: &str = "does not exist; `ctl volume list` shows the volumes";
+    if let Some(volume) = state.volume(key) {
+        return Ok((**volume).clone());
+    }
+    let name = key.data_name().filter(|_| state.node(key.node).is_some()).ok_or(UNKNOWN)?;
+    let copies = state.copies(&key.project, name);
+    if let Some(other) = copies.iter().find(|copy| copy.key.project != key.project) {
+        return Err(format!("belongs to another project; name it as {}", other.key.title()));
+    }
+    let mounting = || state.services().filter(|service| !is_path(name) && service.mounts(name));
+    if let Some(other) = mounting().next().filter(|_| mounting().all(|service| service.key.project != key.project)) {
+        return Err(format!("belongs to another project; name it as {}", title(&other.key.project, name)));
+    }
+    let chooses = matches!(action, VolumeAction::Use | VolumeAction::UseEmpty);
+    let is_named = state.services_of(&key.project).any(|service| service.mounts(name));
+    match state.found(key.node, name) {
+        _ if chooses && (is_named || !copies.is_empty() || state.found_on(name).next().is_some()) => {}
+        Some(found) if found.project == key.project.as_str() => {}
+        Some(_) => return Err("was not created for this project and is not used by it; use Docker's commands".into()),
+        None => return Err(UNKNOWN.into()),
+    }
+    let external = copies.iter().any(|copy| copy.external);
+    Ok(Volume { abandoned: true, external, ..new_record(state, key.clone(), name) })
+}
+
+fn check(state: &State, volume: &Volume, action: VolumeAction) -> Result<(), String> {
+    use VolumeAction::{Abandon, ForceRemove, Lock, MoveTo, Remove, Unlock, Use, UseEmpty};
+    let key = &volume.key;
+    let copies = state.copies(&key.project, &volume.docker_name);
+    let is_leaving = |node| state.record_on(&key.project, &volume.docker_name, node).is_some_and(|v| v.removing);
+    Err(match action {
+        Remove | ForceRemove => return check_removal(state, volume, action == ForceRemove),
+        Unlock => return Ok(()),
+        _ if volume.removing => "is being removed",
+        Use | UseEmpty => return check_choice(state, volume, action == UseEmpty),
+        Abandon if state.is_node_up(key.node) => "is not lost: its node answers",
+        Lock | MoveTo(_) if volume.external => "is external: Wherry does not copy it",
+        Lock | MoveTo(_) if volume.is_path() => "is a host path: stop its services, and copy it with the host's tools",
+        Lock if key.slot().is_some() => {
+            let name = &volume.docker_name;
+            return Err(format!("has no name: mount it as a named volume with `name: {name}`, which keeps its data"));
+        }
+        MoveTo(_) if volume.locked_until.is_none() => "is not locked, so the copy may be out of date: move it again",
+        MoveTo(_) if volume.abandoned && copies.iter().any(|copy| copy.is_live()) => "is an abandoned copy",
+        MoveTo(node) if node == key.node || !state.is_node_up(node) => "can only move to another node that is up",
+        MoveTo(node) if is_leaving(node) => "cannot move to a node whose copy is being removed",
+        Abandon | Lock | MoveTo(_) => return Ok(()),
+    }
+    .to_owned())
+}
+
+/// A removal is accepted only if it can be carried out now.
+fn check_removal(state: &State, volume: &Volume, force: bool) -> Result<(), String> {
+    let (key, name) = (&volume.key, &volume.docker_name);
+    if let Some(task) = state.tasks_using(volume).next() {
+        return Err(format!("is in use by {}: delete that service first", task.service));
+    }
+    if volume.locked_until.is_some() {
+        return Err("is being copied: wait for that".into());
+    }
+    let is_spare = volume.abandoned && state.copies(&key.project, name).iter().any(|copy| copy.is_live());
+    if let Some(service) = state.service_naming(volume).filter(|_| !is_spare && !force) {
+        return Err(format!(
+            "holds the data of {}, whose Compose file names it; with --force it is deleted all the same, and the \
+             service loses that data",
+            service.key
+        ));
+    }
+    if is_only_forgotten(state, volume) {
+        return Ok(());
+    }
+    if volume.external {
+        return Err("is external: Wherry does not remove it".into());
+    }
+    if !state.is_node_up(key.node) {
+        return Err("cannot be removed while its node is lost".into());
+    }
+    if let Some(user) = state.found(key.node, name).and_then(|found| found.users.first()) {
+        return Err(format!("is mounted by the container `{}`, which is not a task; remove that first", user.name));
+    }
+    if state.node(key.node).is_some_and(|node| node.conditions.kept_volumes.contains(name)) {
+        return Err("has just been refused by Docker; try again".into());
+    }
+    Ok(())
+}
+
+/// Whether a removal only drops the record: a host path's files are never deleted, nor is an external volume.
+fn is_only_forgotten(state: &State, volume: &Volume) -> bool {
+    volume.is_path() || volume.external && (volume.abandoned || state.is_missing(volume))
+}
+
+fn remove(state: &mut State, volume: &Volume) {
+    if is_only_forgotten(state, volume) {
+        forget(state, &volume.key);
+        state.record(volume.key.title(), "volume-forgotten", format!("on {}", state.node_name(volume.key.node)));
+    } else {
+        update(state, &volume.key, |volume| (volume.removing, volume.removal_refused) = (true, false));
+    }
+}
+
+fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), String> {
+    let (key, name) = (&volume.key, &volume.docker_name);
+    let inventory = state.inventory(key.node).filter(|_| state.is_node_up(key.node));
+    let inventory = inventory.ok_or("cannot be chosen: its node is lost, or its agent is too old to report volumes")?;
+    let may_be_unlisted = (is_path(name) || inventory.unlisted > 0) && !inventory.lacks(name);
+    match inventory.found.get(name) {
+        None if !empty && !may_be_unlisted => {
+            return Err("does not exist; `ctl volume list` shows the copies, and --empty starts without data".into());
+        }
+        None if empty && volume.external => {
+            return Err(format!("is external: run `docker volume create {name}` there"));
+        }
+        Some(found) if empty && !found.is_empty => return Err("has data; leave out --empty to use it".into()),
+        _ => {}
+    }
+    for copy in state.copies(&key.project, name) {
+        if copy.locked_until.is_some() {
+            return Err("is being copied: wait for that".into());
+        }
+        let user = state.tasks_using(copy).next().filter(|_| copy.key != *key && state.is_node_up(copy.key.node));
+        if let Some(task) = user {
+            let (service, node) = (&task.service, state.node_name(copy.key.node));
+            return Err(format!("cannot be chosen while {service} uses the copy on {node}; run `ctl stop {service}`"));
+        }
+    }
+    Ok(())
+}
+
+fn choose(state: &mut State, chosen: &Volume, empty: bool) {
+    let (key, name) = (&chosen.key, &chosen.docker_name);
+    let others = state.copies(&key.project, name).into_iter().filter(|copy| copy.key != *key && copy.is_live());
+    for other in others.map(|copy| copy.key.clone()).collect::<Vec<_>>() {
+        abandon(state, &other);
+    }
+    let found = state.found(key.node, name);
+    let (is_new, labelled) = (empty && found.is_none(), found.is_some_and(|found| found.labelled));
+    update(state, key, |volume| (volume.abandoned, volume.is_new, volume.labelled) = (false, is_new, labelled));
+    let which = if empty { "an empty" } else { "the" };
+    let message = format!("{which} {} on {} is used from now on", describe(name), state.node_name(key.node));
+    state.record(key.title(), "volume-chosen", message);
+    retry_blocked(state, key.node, name);
+}
+
+fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
+    update(state, key, |volume| volume.locked_until = None);
+    let source = (*state.volumes[key]).clone();
+    let earlier = state.record_on(&key.project, &source.docker_name, node).filter(|_| state.has_inventories());
+    let target = earlier.map_or_else(|| VolumeKey { node, ..key.clone() }, |volume| volume.key.clone());
+    state.insert_volume(Volume { key: target, abandoned: false, is_new: false, labelled: false, ..source });
+    state.record(key.title(), "volume-moved", format!("to {}", state.node_name(node)));
+    abandon(state, key);
+}
+
+pub(in crate::apply) fn end_lock(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<(), Refused> {
+    let end = state.volume(key).and_then(|volume| volume.locked_until);
+    end.filter(|end| *end <= state.clock).ok_or("its lock has not expired")?;
+    update(state, key, |volume| volume.locked_until = None);
+    state.record(key.title(), "volume-unlocked", reason.to_string());
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! The small changes to a record that the other modules here are made of, with their events.
+
+use proto_model::assignment::Desired;
+use proto_model::cause::Cause;
+use proto_model::id::NodeId;
+use std::sync::Arc;
+
+use crate::model::{Task, Volume, VolumeKey};
+use crate::state::State;
+
+pub(super) fn update(state: &mut State, key: &VolumeKey, change: impl FnOnce(&mut Volume)) {
+    if let Some(volume) = state.volumes.get_mut(key).map(Arc::make_mut) {
+        change(volume);
+        volume.modified = state.revision;
+    }
+}
+
+/// A record of what the key's node has under this name, or will create.
+pub(super) fn new_record(state: &State, key: VolumeKey, name: &str) -> Volume {
+    let found = state.found(key.node, name);
+    let (is_new, labelled) = (found.is_none(), found.is_some_and(|found| found.labelled));
+    Volume { is_new, labelled, ..state.new_volume(key, name.to_owned()) }
+}
+
+pub(super) fn abandon(state: &mut State, key: &VolumeKey) {
+    update(state, key, |volume| volume.abandoned = true);
+    let message = format!("the copy on {} is kept but not used; see `ctl volume list`", state.node_name(key.node));
+    state.record(key.title(), "volume-abandoned", message);
+}
+
+pub(super) fn reuse(state: &mut State, key: &VolumeKey) {
+    update(state, key, |volume| volume.abandoned = false);
+    let message = format!("the earlier copy on {} is used again", state.node_name(key.node));
+    state.record(key.title(), "volume-reused", message);
+}
+
+/// Drops a record. What an admin has allowed ends with the last copy, so that the next owner does not inherit it.
+pub(in crate::apply) fn forget(state: &mut State, key: &VolumeKey) -> Option<Arc<Volume>> {
+    let volume = state.remove_volume(key)?;
+    let name = &volume.docker_name;
+    let is_over = |state: &State| state.records_of(name).next().is_none() && state.service_naming(&volume).is_none();
+    if state.grants(name).is_some() && is_over(state) {
+        state.volume_grants.remove(name);
+    }
+    Some(volume)
+}
+
+/// Replaces the tasks that a node has refused to start on this data, so that they do not sit out their backoff.
+pub(super) fn retry_blocked(state: &mut State, node: NodeId, name: &str) {
+    let is_blocked = |task: &&Arc<Task>| {
+        let mounts = task.mounts(name) || state.slot_volumes(task).values().any(|own| own == name);
+        task.status.cause() == Cause::DataBlocked && task.status.retry_at.is_some() && mounts
+    };
+    let tasks = state.tasks_on(node).filter(is_blocked).cloned().collect();
+    replace_tasks(state, tasks, "its data can be used now");
+}
+
+/// Stops tasks whose containers do not run. `reconcile` then fills their slots.
+pub(in crate::apply) fn replace_tasks(state: &mut State, tasks: Vec<Arc<Task>>, why: &str) {
+    for task in tasks.into_iter().filter(|task| task.is_wanted()) {
+        state.record(format!("{}.{}", task.service, task.slot), "task-stopping", format!("it is replaced: {why}"));
+        let stopping = Task { desired: Desired::Stop, modified: state.revision, ..(*task).clone() };
+        state.tasks.insert(task.id, Arc::new(stopping));
+    }
+}

@@ -1,0 +1,77 @@
+//! What an admin allows for all copies of a volume: other projects, and foreign writers.
+
+use proto_model::id::ProjectName;
+use proto_model::inventory::{describe, is_path};
+use proto_model::limits::VOLUME_GRANTS_MAX;
+use std::sync::Arc;
+
+use super::edit::retry_blocked;
+use crate::apply::done;
+use crate::model::volume::title;
+use crate::model::{Grantee, VolumeGrants};
+use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
+
+pub(in crate::apply) fn grant(
+    state: &mut State,
+    project: &ProjectName,
+    name: &str,
+    grantee: &Grantee,
+    granted: bool,
+) -> Outcome {
+    if let Err(why) = check(state, name, grantee, granted) {
+        return Outcome::Rejected(Rejection::WrongState(format!("{} {why}", describe(name))));
+    }
+    if !set(state, name, grantee, granted) {
+        return done(state, false);
+    }
+    let message = match (grantee, granted) {
+        (Grantee::Project(other), true) => format!("project {other} may mount it"),
+        (Grantee::Project(other), false) => format!("project {other} may no longer mount it"),
+        (Grantee::Writer(container), true) => format!("the container `{container}` may write to it"),
+        (Grantee::Writer(container), false) => format!("the container `{container}` may no longer write to it"),
+    };
+    state.record(title(project, name), "volume-access", message);
+    for node in state.records_of(name).filter(|_| granted).map(|copy| copy.key.node).collect::<Vec<_>>() {
+        retry_blocked(state, node, name);
+    }
+    done(state, true)
+}
+
+fn check(state: &State, name: &str, grantee: &Grantee, granted: bool) -> Result<(), String> {
+    let is_known = || {
+        state.records_of(name).next().is_some()
+            || state.found_on(name).next().is_some()
+            || state.services().any(|service| service.mounts(name))
+    };
+    let count = state.grants(name).map_or(0, |grants| grants.projects.len() + grants.writers.len());
+    match grantee {
+        Grantee::Project(_) if is_path(name) => Err("belongs to no project, so it need not be shared".into()),
+        _ if granted && !is_known() => Err("does not exist; `ctl volume list` shows the volumes".into()),
+        _ if granted && count >= VOLUME_GRANTS_MAX => {
+            Err(format!("has {count} projects and writers, the most allowed"))
+        }
+        Grantee::Project(other) if !granted => match state.services_of(other).find(|service| service.mounts(name)) {
+            Some(service) => Err(format!("is still mounted by {}; change or delete that service first", service.key)),
+            None => Ok(()),
+        },
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether that is a change.
+pub(super) fn set(state: &mut State, name: &str, grantee: &Grantee, granted: bool) -> bool {
+    let mut grants = state.grants(name).cloned().unwrap_or_default();
+    let changed = match (grantee, granted) {
+        (Grantee::Project(project), true) => grants.projects.insert(project.clone()),
+        (Grantee::Project(project), false) => grants.projects.remove(project),
+        (Grantee::Writer(container), true) => grants.writers.insert(container.clone()),
+        (Grantee::Writer(container), false) => grants.writers.remove(container),
+    };
+    if grants == VolumeGrants::default() {
+        state.volume_grants.remove(name);
+    } else {
+        state.volume_grants.insert(name.to_owned(), Arc::new(grants));
+    }
+    changed
+}

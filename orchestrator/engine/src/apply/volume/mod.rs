@@ -1,0 +1,23 @@
+//! Writes the records of volumes and host paths.
+//!
+//! # Guarantees
+//! - A record exists before a task that may write the data does, so a later task always knows where to go.
+//! - Once a node has reported a copy, only an operator can say that an empty one will do.
+//! - Nothing here deletes data. `removing` asks the node to, and is withdrawn if Docker refuses.
+
+mod actions;
+mod by_key;
+mod edit;
+mod grants;
+mod inventory;
+mod migration;
+mod records;
+
+pub(super) use actions::{change, end_lock};
+pub(super) use edit::{forget, replace_tasks};
+pub(super) use grants::grant;
+pub(super) use inventory::{keep_refused, report as report_inventory};
+pub(super) use migration::migrate;
+pub(super) use records::{
+    before_new_services, follow_manifest, follow_task, forget_paths, record_adopted, retry_removals,
+};

@@ -1,0 +1,50 @@
+//! Words for tasks whose data is in danger, or keeps them from running.
+
+use proto_model::cause::Cause;
+use proto_model::inventory::describe;
+
+use crate::model::Task;
+use crate::state::State;
+
+/// What to say beside a task that looks well: its data has a second writer, or is gone.
+pub(super) fn warning(state: &State, task: &Task) -> Option<String> {
+    state.inventory(task.node)?;
+    let mut needs = state.needs_of_task(task).into_iter().filter(|need| need.is_exclusive());
+    let writer = needs.find_map(|need| {
+        let container = state.foreign_writer(task.node, &need.name)?;
+        Some(format!("the container `{container}`, which is not a task, can write to {need} too"))
+    });
+    let missing = || state.tying_volumes(task).into_iter().find(|volume| state.is_missing(volume));
+    writer.or_else(|| missing().map(|volume| format!("{} has been deleted", describe(&volume.docker_name))))
+}
+
+/// The `next` line for a task that somebody else must act on.
+pub(super) fn next(state: &State, task: &Task) -> Option<String> {
+    if task.is_stopped_from_outside() {
+        return Some(format!(
+            "nothing, as `restart: unless-stopped` says; whoever stopped it must run `docker start` on {}, or run `ctl \
+             start {}`",
+            state.node_name(task.node),
+            task.service
+        ));
+    }
+    (task.status.cause() == Cause::DataBlocked).then(|| "it starts as soon as the cause is gone".to_owned())
+}
+
+/// The `next` line for a task that waits for the lost node that has its data.
+pub(super) fn waits_for_node(state: &State, task: &Task) -> String {
+    let volumes = state.tying_volumes(task);
+    let Some(volume) = volumes.iter().find(|volume| !volume.abandoned) else {
+        return "it waits for its node, because its data is there".to_owned();
+    };
+    let (title, host) = (volume.key.title(), state.node_name(task.node));
+    let restore = match volume.is_path() || volume.external || volume.key.slot().is_some() {
+        true => String::new(),
+        false => format!("`ctl volume restore {title} FILE --to NODE` continues from a backup; "),
+    };
+    format!(
+        "it waits for {host}, because {} is there; {restore}`ctl volume abandon {title}` starts it elsewhere without \
+         that data",
+        describe(&volume.key.name)
+    )
+}

@@ -1,0 +1,67 @@
+//! A volume or host path as the API shows it: its record, joined with its node's inventory.
+
+use proto::id::NodeId;
+use proto::inventory::Found;
+use proto::states::VolumeState;
+use proto::v1;
+use std::collections::BTreeSet;
+
+use crate::engine::State;
+use crate::engine::model::Volume;
+
+pub(super) fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
+    let (key, slot) = (&volume.key, volume.key.slot());
+    let tasks = Vec::from_iter(state.tasks_using(volume));
+    let word = match (volume.removing, tasks.is_empty()) {
+        (true, _) => VolumeState::Removing,
+        _ if volume.locked_until.is_some() => VolumeState::Locked,
+        _ if state.is_missing(volume) && !volume.abandoned => VolumeState::Missing,
+        _ if volume.abandoned => VolumeState::Abandoned,
+        (false, false) => VolumeState::InUse,
+        (false, true) => VolumeState::Idle,
+    };
+    let services: BTreeSet<String> = tasks.iter().map(|task| task.service.to_string()).collect();
+    v1::Volume {
+        project: key.project.to_string(),
+        name: key.name.clone(),
+        state: word.to_string(),
+        created_at_unix_ms: volume.created_at.0,
+        mounted: tasks.iter().any(|task| !task.is_complete()),
+        service: slot.as_ref().map(|(service, ..)| service.into()),
+        slot: slot.as_ref().map_or(0, |(_, slot, _)| slot.0),
+        path: slot.map(|(.., path)| path.to_owned()).unwrap_or_default(),
+        owner: key.project.to_string(),
+        services: services.into_iter().collect(),
+        kept: state.outlives_deletion(volume),
+        ..shared_fields(state, key.node, &volume.docker_name)
+    }
+}
+
+/// A volume that only its node knows of.
+pub(super) fn unmanaged_view(state: &State, node: NodeId, name: &str, found: &Found) -> v1::Volume {
+    let owner = match found.compose_project.as_str() {
+        "" => found.project.clone(),
+        project => format!("compose:{project}"),
+    };
+    v1::Volume {
+        project: found.project.clone(),
+        name: name.to_owned(),
+        state: VolumeState::Unmanaged.to_string(),
+        created_at_unix_ms: found.created_at.unwrap_or_default().0,
+        owner,
+        kept: true,
+        ..shared_fields(state, node, name)
+    }
+}
+
+fn shared_fields(state: &State, node: NodeId, name: &str) -> v1::Volume {
+    let grants = state.grants(name).cloned().unwrap_or_default();
+    v1::Volume {
+        node: node.to_string(),
+        docker_name: name.to_owned(),
+        foreign_users: state.found(node, name).iter().flat_map(|found| &found.users).map(Into::into).collect(),
+        shared_with: grants.projects.iter().map(ToString::to_string).collect(),
+        allowed_writers: grants.writers.into_iter().collect(),
+        ..v1::Volume::default()
+    }
+}

@@ -1,0 +1,100 @@
+//! On three hosts, a service runs where its data is, together with those that share it, or not at all.
+
+use tests::docker::cluster::Cluster;
+use tests::docker::dev::project;
+use tests::docker::engine_kind::Engines;
+
+use super::setup::{database, host_of, hosts, in_volume, mounting, put_row, row, until_says};
+use crate::hosts::setup::eventually;
+
+#[test]
+fn a_service_runs_where_its_data_is() {
+    let cluster = hosts(3, Engines::ClassicStore);
+    a_volume_that_exists_decides(&cluster);
+    the_user_chooses_between_copies(&cluster);
+    services_that_share_data_are_together(&cluster);
+    data_on_a_lost_host_is_waited_for(&cluster);
+}
+
+fn a_volume_that_exists_decides(cluster: &Cluster) {
+    let first = &cluster.hosts[0];
+    for (name, volume, in_docker, at) in [("acme", "{}", "acme_data", 2), ("outer", "{external: true}", "data", 1)] {
+        in_volume(&cluster.hosts[at], in_docker, "echo old >row");
+        until_says(first, "ctl volume list", in_docker);
+        let plan = first.submit("plan", &database(name, "data", volume)).expect(0);
+        assert!((plan.out + &plan.err).contains(&format!("exists on {}", Cluster::node_name(at))), "{name}");
+        first.apply(&database(name, "data", volume));
+        assert_eq!(row(&cluster.hosts[at], &format!("{name}-db-1")).as_deref(), Some("old"), "{name}");
+        first.ok(&format!("ctl delete project {name} --yes"));
+    }
+}
+
+fn the_user_chooses_between_copies(cluster: &Cluster) {
+    let first = &cluster.hosts[0];
+    in_volume(&cluster.hosts[0], "twin_data", "echo stale >row");
+    in_volume(&cluster.hosts[1], "twin_data", "echo current >row");
+    until_says(first, "ctl volume list | grep -c twin_data", "2");
+    let refused = first.submit("apply", &database("twin", "data", "{}")).expect(1).err;
+    assert!(refused.contains("ctl volume use twin/"), "{refused}");
+    first.ok("ctl volume use twin/twin_data --node pi-2 --yes");
+    first.apply(&database("twin", "data", "{}"));
+    assert_eq!(row(&cluster.hosts[1], "twin-db-1").as_deref(), Some("current"));
+    first.ok("ctl delete project twin --volumes --yes");
+    assert_eq!(in_volume(first, "twin_data", "cat row"), "stale", "a copy that was never the project's");
+}
+
+fn services_that_share_data_are_together(cluster: &Cluster) {
+    let first = &cluster.hosts[0];
+    let uploads = format!("{}/uploads:/data", first.engine.beside().display());
+    let services = [
+        mounting("app", &["a:/data"], ""),
+        mounting("db", &["b:/data"], ""),
+        mounting("saver", &["a:/a:ro", "b:/b:ro"], ""),
+        mounting("web", &[&uploads], ""),
+        mounting("worker", &[&uploads], ""),
+    ];
+    first.apply(&(project("group", &services) + "volumes: {a: {}, b: {}}"));
+    let at = |service| host_of(cluster, &format!("group-{service}-1"));
+    assert_eq!([at("db"), at("saver")], [at("app"); 2]);
+    assert_eq!(at("web"), at("worker"));
+    first.refuses("ctl volume use group:/mistyped --node pi --yes", "does not exist");
+    first.ok("ctl delete project group --volumes --yes");
+}
+
+fn data_on_a_lost_host_is_waited_for(cluster: &Cluster) {
+    let (first, lost) = (&cluster.hosts[0], &cluster.hosts[2]);
+    let path = |name| format!("{}/{name}", first.engine.beside().display());
+    let services = [
+        mounting("path", &[&format!("{}:/data", path("db"))], ""),
+        mounting(
+            "nfs",
+            &[&format!("{}:/data", path("nfs"))],
+            &format!("x-wherry: {{shared_storage: [{}]}}", path("nfs")),
+        ),
+        mounting("db", &["data:/data"], ""),
+    ];
+    first.ok("ctl node drain pi; ctl node drain pi-2");
+    first.apply(&(project("p", &services) + "volumes: {data: {}}"));
+    put_row(lost, "p-db-1", "saved");
+    first.ok("ctl node activate pi-2; ctl volume backup p/data data.tar --yes");
+
+    cluster.disconnect(2);
+    eventually("shared storage fails over", || row(&cluster.hosts[1], "p-nfs-1").is_some());
+    until_says(first, "ctl why p/path", "it waits for pi-3");
+    first.apply(&database("later", "data", "{}"));
+    for waiting in ["p-path-1", "p-db-1"] {
+        assert_eq!(row(&cluster.hosts[1], waiting), None, "{waiting}");
+    }
+
+    first.ok("ctl volume restore p/data data.tar --to pi-2 --yes");
+    assert_eq!(row(&cluster.hosts[1], "p-db-1").as_deref(), Some("saved"));
+    let created = cluster.hosts[1].ok("docker events --since 0 --until 0s -f event=start -f container=p-db-1 | wc -l");
+    assert_eq!(created, "1", "it never ran without the data");
+
+    cluster.reconnect(2);
+    eventually("the lost host's containers are put right", || {
+        row(lost, "p-db-1").is_none() && row(lost, "p-nfs-1").is_none()
+    });
+    assert_eq!(host_of(cluster, "p-path-1"), 2);
+    assert_eq!(in_volume(lost, "p_data", "cat row"), "saved", "the old copy is kept");
+}

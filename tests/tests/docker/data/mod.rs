@@ -1,0 +1,10 @@
+//! Promise: data is never lost, written twice, or replaced by an empty directory.
+
+mod anonymous;
+mod archives;
+mod edits;
+mod location;
+mod outsiders;
+mod recovery;
+mod setup;
+mod take_over;
