@@ -16,6 +16,14 @@ fn data_is_safe_and_every_trouble_happens() {
 }
 
 #[test]
+fn seeds_that_failed_once_do_not_fail_again() {
+    // A reader had made an empty directory look like data.
+    all_keep::<DataWorld>(&[2228]);
+    // A shared volume was abandoned, and the other project had made its next copy.
+    all_keep::<DataWorld>(&[3484]);
+}
+
+#[test]
 fn a_seed_gives_the_same_run_line_by_line() {
     for seed in [3, 14, 27] {
         same_twice::<DataWorld>(seed, 100);

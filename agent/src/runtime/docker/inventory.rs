@@ -63,7 +63,8 @@ impl DockerRuntime {
             if content == Content::Absent {
                 inventory.found.remove(&name);
             } else if let Some(found) = inventory.found.get_mut(&name) {
-                found.is_empty = content == Content::Empty && !found.users.iter().any(|user| user.running);
+                found.is_empty =
+                    content == Content::Empty && !found.users.iter().any(|user| user.running && user.writes);
             }
         }
         Ok(inventory)

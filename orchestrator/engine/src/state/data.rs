@@ -55,7 +55,16 @@ impl State {
     pub fn copies(&self, project: &ProjectName, name: &str) -> Vec<&Arc<Volume>> {
         let rank = |volume: &Volume| (volume.key.project != *project, volume.key.slot().is_some());
         let candidates = || self.records_of(name).filter(|volume| volume.key.project == *project || !is_path(name));
-        let best = candidates().map(|volume| rank(volume)).min();
+        // When the copy of a shared volume was abandoned, either project may have made the next one.
+        let sharing = self.grants(name).map(|grants| &grants.projects);
+        let counts = |volume: &&Arc<Volume>| {
+            let owner = &volume.key.project;
+            let is_meant =
+                |sharing: &BTreeSet<_>| owner == project || sharing.contains(owner) || sharing.contains(project);
+            volume.is_live() && sharing.is_some_and(is_meant)
+        };
+        let best = candidates().filter(counts).map(|volume| rank(volume)).min();
+        let best = best.or_else(|| candidates().map(|volume| rank(volume)).min());
         candidates().filter(|volume| Some(rank(volume)) == best).collect()
     }
 

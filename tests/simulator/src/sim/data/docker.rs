@@ -137,7 +137,7 @@ impl Docker {
             let users: Vec<ForeignUser> = users
                 .map(|(name, c)| ForeignUser { name: name.clone(), running: c.running, writes: c.writes })
                 .collect();
-            let is_empty = !copy.has_data && !users.iter().any(|user| user.running);
+            let is_empty = !copy.has_data && !users.iter().any(|user| user.running && user.writes);
             let (project, labelled) = (copy.project.clone(), copy.labelled);
             (name.clone(), Found { project, labelled, is_empty, users, ..Found::default() })
         });
