@@ -18,7 +18,11 @@ pub fn witnessed(name: &str, dir: &Path, has_volume: bool, more: &str) -> String
          while read up idle </proc/uptime; do echo {name} $run $data $up >>/witness/log; sleep 0.2; done"
     );
     let volume = if has_volume { ", 'data:/data'" } else { "" };
-    service(name, &script, &format!("    user: '0'\n    volumes: ['{}:/witness'{volume}]\n{more}", dir.display()))
+    let (dir, fence) = (dir.display(), if name == FENCED { ", on_lost: fence" } else { "" });
+    // All hosts see the same directory.
+    let mounts =
+        format!("    volumes: ['{dir}:/witness'{volume}]\n    x-wherry: {{shared_storage: ['{dir}']{fence}}}\n");
+    service(name, &script, &format!("    user: '0'\n{mounts}{more}"))
 }
 
 pub struct Witness {

@@ -51,7 +51,7 @@ impl World {
                 "    deploy: {replicas: 3, update_config: {order: start-first, monitor: 500ms}}\n",
             ),
             witnessed("db", &dir, true, ""),
-            witnessed(FENCED, &dir, false, "    x-wherry: {on_lost: fence}\n"),
+            witnessed(FENCED, &dir, false, ""),
         ];
         std::fs::write(world.lab.dir().join("compose.yaml"), project("p", &services) + "volumes: {data: {}}\n")
             .expect("writes");
