@@ -18,6 +18,8 @@ fn a_restore_is_whole_or_changes_nothing() {
     a_damaged_archive_is_refused(&host);
     the_previous_content_is_kept(&host);
     an_interrupted_restore_leaves_nothing(&host);
+    host.ok(concat!("ctl volume restore p/data --yes ", env!("CARGO_MANIFEST_DIR"), "/fixtures/volume-3901b0a.tar"));
+    assert_eq!(row(&host, "p-db-1").as_deref(), Some("released"), "an archive of an earlier release");
 }
 
 #[track_caller]

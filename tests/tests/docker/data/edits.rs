@@ -1,5 +1,7 @@
 //! A volume is its name in Docker: the cluster follows edits of the file, and other projects do not get at it.
 
+use cli::client::Client;
+use proto::v1;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 
@@ -12,6 +14,7 @@ fn a_volume_is_judged_by_its_name_in_docker() {
     a_renamed_key_is_the_same_data(&host);
     a_volume_that_became_external_is_kept(&host);
     another_project_needs_an_admin(&host);
+    a_path_is_no_name_of_a_volume(&host);
 }
 
 fn another_name_is_other_data(host: &Host) {
@@ -56,4 +59,17 @@ fn another_project_needs_an_admin(host: &Host) {
     assert_eq!(row(host, "team-db-1").as_deref(), Some("private"));
     host.ok("ctl stop app_db/db; ctl delete project team --volumes --yes; ctl start app_db/db");
     assert_eq!(row(host, "app_db-db-1").as_deref(), Some("private"));
+}
+
+/// ctl refuses this by itself, so it goes through the API.
+fn a_path_is_no_name_of_a_volume(host: &Host) {
+    let mut spec = tests::site::shop(Vec::new());
+    let volume = v1::VolumeSpec { docker_name: Some("/a/path".to_owned()), external: true, ..Default::default() };
+    spec.volumes.insert("data".to_owned(), volume);
+    let apply = async {
+        let client = Client::connect(host.path("run/api.sock").as_ref()).await.expect("it answers");
+        client.apply(spec, false, None).await
+    };
+    let refused = tokio::runtime::Runtime::new().expect("a runtime").block_on(apply).expect_err("it is refused");
+    assert!(format!("{refused:?}").contains("volumes.data.docker_name"), "{refused:?}");
 }
