@@ -30,6 +30,11 @@ fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
         let hint = format!("bring it back, or start without its data: `ctl volume use {title} --empty`");
         return check.must_exist.then(|| format!("{what} is gone from its node; {hint}"));
     };
+    if found.is_empty_in_place_of(check.directory_id) {
+        let hint =
+            format!("mount its disk or bring it back, or start without its data: `ctl volume use {title} --empty`");
+        return Some(format!("{what} is empty, and is not the directory that had the data; {hint}"));
+    }
     if check.must_exist && check.labelled && !found.labelled && found.is_empty {
         let hint = format!("restore it, or start without its data: `ctl volume use {title} --empty`");
         return Some(format!("{what} was deleted, and an empty one has taken its place; {hint}"));

@@ -303,7 +303,22 @@ impl Client {
     }
 
     pub async fn delete_project(&self, project: &str, volumes: bool) -> Result<v1::ChangeResponse, CallError> {
-        let request = v1::DeleteProjectRequest { request: self.next_id(), project: project.to_owned(), volumes };
+        self.delete_release(project, volumes, None).await
+    }
+
+    /// With `expected_release`, fails unless that is the project's current release.
+    pub async fn delete_release(
+        &self,
+        project: &str,
+        volumes: bool,
+        expected_release: Option<u64>,
+    ) -> Result<v1::ChangeResponse, CallError> {
+        let request = v1::DeleteProjectRequest {
+            request: self.next_id(),
+            project: project.to_owned(),
+            volumes,
+            expected_release,
+        };
         self.change("deleting the project", request, async |mut c, r| c.delete_project(r).await).await
     }
 

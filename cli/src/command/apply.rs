@@ -104,7 +104,7 @@ async fn await_release(
     if let WaitOutcome::Done(snapshot) = &ended {
         let routed = Box::pin(super::routes::urls(session, client, spec)).await;
         show_result(session, snapshot, &[views::urls(snapshot, client.socket().is_some()), routed].concat())?;
-        say_unnamed_volumes(session, spec, snapshot, &changed);
+        say_anonymous_volumes(session, spec, snapshot, &changed);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
         if asked.after == After::Return {
             suggest(session, spec);
@@ -179,7 +179,12 @@ fn show_result(session: &mut Session, snapshot: &v1::Snapshot, urls: &[(String, 
 }
 
 /// Points out the anonymous volumes of new or changed services, and how to name them without losing data.
-fn say_unnamed_volumes(session: &mut Session, spec: &ProjectSpec, snapshot: &v1::Snapshot, changed: &BTreeSet<String>) {
+fn say_anonymous_volumes(
+    session: &mut Session,
+    spec: &ProjectSpec,
+    snapshot: &v1::Snapshot,
+    changed: &BTreeSet<String>,
+) {
     let is_told = |v: &&v1::Volume| {
         let service = v.service.as_ref().filter(|key| key.project == spec.name.as_str());
         let is_named = |other: &v1::Volume| other.service.is_none() && other.docker_name == v.docker_name;
@@ -192,7 +197,7 @@ fn say_unnamed_volumes(session: &mut Session, spec: &ProjectSpec, snapshot: &v1:
         let service = volume.service.as_ref().map(|key| key.service.as_str()).unwrap_or_default();
         let (path, name) = (&volume.path, &volume.docker_name);
         session.terminal.notes([format!(
-            "{service} keeps {path} in a volume without a name, `{name}`: updates keep it, and therefore stop the old container first"
+            "{service} keeps {path} in an anonymous volume, `{name}`: updates keep it, and therefore stop the old container first"
         )]);
         let hint =
             format!("  to name it: `volumes: [data:{path}]` in {service}, and `volumes: {{data: {{name: {name}}}}}`");

@@ -252,7 +252,7 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
     part.tasks.retain(|t| t.service.as_ref() == Some(key));
     part.volumes.retain(|v| v.service.as_ref() == Some(key));
     page.section("Tasks", views::tasks(&part, false));
-    page.section("Volumes without a name", views::volumes(&part, false));
+    page.section("Anonymous volumes", views::volumes(&part, false));
     page.events(snapshot, |subject| subject == name || subject.starts_with(&format!("{name}.")));
     page.next = Some(format!("why {name}"));
     page
@@ -379,7 +379,9 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     page.state(&volume.state);
     page.field("Node", &volume.node);
     page.field("Docker name", &volume.docker_name);
-    let of = |key: &v1::ServiceKey| format!("{}.{} has it at {}, without a name", full(key), volume.slot, volume.path);
+    let of = |key: &v1::ServiceKey| {
+        format!("{}.{} has it at {} as an anonymous volume", full(key), volume.slot, volume.path)
+    };
     page.field("Kept for", volume.service.as_ref().map(of).unwrap_or_default());
     page.moment("Created", snapshot.at_unix_ms, volume.created_at_unix_ms);
     Ok(page)

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use proto::inventory::leaving_by_hand;
 use proto::spec::ProjectSpec;
 use proto::v1::{self, TakeOverStep};
 
@@ -17,6 +18,7 @@ use super::wait::{self, WaitOutcome};
 use crate::args::HandBackArgs;
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
+use crate::output::volumes;
 use crate::session::Session;
 use compose::Loaded;
 
@@ -119,9 +121,7 @@ pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exi
     let [node] = &nodes[..] else {
         let how_many = if nodes.is_empty() { "no node has" } else { "several nodes have" };
         return Err(Failure::refused(format!("{how_many} containers that were taken over from a project {project}"))
-            .hint(format!(
-                "run `{ctl} delete project {project}`, and then `docker compose up -d --force-recreate` on the node that has its volumes"
-            )));
+            .hint(leaving_by_hand(&ctl, project)));
     };
     let retired = Retired::new(project, node, &client.snapshot("", 0).await?);
     client.take_over(retired.step(TakeOverStep::CheckRestore)).await?;
@@ -130,7 +130,8 @@ pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exi
     if !args.yes && !confirm(session, &question, "nothing was changed")? {
         return Ok(Exit::Refused);
     }
-    retired.hand_back(session, &client, args.timeout).await?;
+    retired.delete(&client, None).await?;
+    retired.restore_when_gone(session, &client, args.timeout).await?;
     session.terminal.line(&format!("Docker Compose runs project {project} on {} again", retired.host))?;
     session
         .terminal
@@ -140,8 +141,7 @@ pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exi
 
 impl Retired {
     fn new(project: &str, node: &str, snapshot: &v1::Snapshot) -> Retired {
-        let info = snapshot.nodes.iter().filter_map(|node| node.info.as_ref()).find(|info| info.id == node);
-        let host = info.map_or(node, |info| &info.hostname).to_owned();
+        let host = volumes::hostname(snapshot, node).to_owned();
         Retired { project: project.to_owned(), node: node.to_owned(), host }
     }
 
@@ -166,14 +166,13 @@ impl Retired {
 
     /// The release has failed: gives the project back to Compose, and adds to the failure how that went.
     pub async fn undo(&self, session: &mut Session, client: &Client, release: u64, failure: Failure) -> Failure {
-        let projects = client.snapshot(&self.project, 0).await.map(|snapshot| snapshot.projects).unwrap_or_default();
         // Somebody else's release is not ours to delete.
-        if projects.iter().any(|project| project.name == self.project && project.release != release) {
+        if let Err(why) = self.delete(client, Some(release)).await {
             self.explain(session, failure.exit);
-            return failure;
+            return failure.lines([format!("the project was not returned to Docker Compose: {}", why.message)]);
         }
         session.terminal.say("the release is not ready; returning the project to Docker Compose");
-        let undone = self.hand_back(session, client, UNDO_WITHIN).await;
+        let undone = self.restore_when_gone(session, client, UNDO_WITHIN).await;
         // The hints are about tasks that no longer exist.
         self.with_outcome(session, Failure { hints: Vec::new(), ..failure }, undone)
     }
@@ -193,11 +192,19 @@ impl Retired {
         }
     }
 
-    async fn hand_back(&self, session: &mut Session, client: &Client, timeout: Duration) -> Result<(), Failure> {
-        match client.delete_project(&self.project, false).await {
-            Ok(_) | Err(CallError::NotFound { .. }) => {}
-            Err(error) => return Err(error.into()),
+    async fn delete(&self, client: &Client, expected_release: Option<u64>) -> Result<(), Failure> {
+        match client.delete_release(&self.project, false, expected_release).await {
+            Ok(_) | Err(CallError::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
         }
+    }
+
+    async fn restore_when_gone(
+        &self,
+        session: &mut Session,
+        client: &Client,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
         let ended = wait::until_gone(&mut session.terminal, client, &self.project, None, timeout).await?;
         if !matches!(ended, WaitOutcome::Done(_)) {
             let exit = wait::conclude(session, ended, timeout, &format!("deleting {}", self.project))?;

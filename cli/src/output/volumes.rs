@@ -17,8 +17,13 @@ pub fn title(volume: &v1::Volume) -> String {
 }
 
 pub fn host<'a>(snapshot: &'a v1::Snapshot, volume: &'a v1::Volume) -> &'a str {
-    let info = snapshot.nodes.iter().filter_map(|node| node.info.as_ref()).find(|info| info.id == volume.node);
-    info.map_or(&volume.node, |info| &info.hostname)
+    hostname(snapshot, &volume.node)
+}
+
+/// The id itself, if the snapshot has no such node.
+pub fn hostname<'a>(snapshot: &'a v1::Snapshot, node_id: &'a str) -> &'a str {
+    let info = snapshot.nodes.iter().filter_map(|node| node.info.as_ref()).find(|info| info.id == node_id);
+    info.map_or(node_id, |info| &info.hostname)
 }
 
 pub fn size(volume: &v1::Volume) -> String {

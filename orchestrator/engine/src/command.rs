@@ -69,6 +69,9 @@ pub enum Command {
         project: ProjectName,
         /// Also remove the project's volumes.
         volumes: bool,
+        /// Reject unless this is the current release.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expected_release: Option<u64>,
     },
     /// Removes one service from its project, as a new release.
     DeleteService { service: ServiceKey },
@@ -247,6 +250,7 @@ impl Command {
             Command::ChangeGateway { .. } => GATEWAY,
             Command::ReportInventory { .. }
             | Command::GrantVolume { .. }
+            | Command::DeleteProject { expected_release: Some(_), .. }
             | Command::ChangeVolume {
                 action: VolumeAction::Use | VolumeAction::UseEmpty | VolumeAction::ForceRemove,
                 ..

@@ -74,8 +74,7 @@ impl DataProjection {
         };
         let mut held: BTreeSet<String> = self.on(node).filter(is_kept).map(|v| v.docker_name.clone()).collect();
         // Until a task has its container, which may take a long pull, only the holder protects its volumes.
-        let has_container = |task: &Task| matches!(task.status.phase, Phase::Starting | Phase::Running | Phase::Exited);
-        for task in state.tasks_on(node).filter(|task| task.is_wanted() && has_container(task)) {
+        for task in state.tasks_on(node).filter(|task| task.is_wanted() && task.has_container()) {
             if held.is_empty() {
                 break;
             }
@@ -101,6 +100,7 @@ pub fn checks(state: &State, task: &Task) -> Vec<DataCheck> {
         title: record.map_or_else(|| title(project, name), |volume| volume.key.title()),
         must_exist: record.is_some_and(|volume| !volume.is_new),
         labelled: record.is_some_and(|volume| volume.labelled),
+        directory_id: record.map_or(0, |volume| volume.directory_id),
         exclusive,
         allowed_writers: state.grants(name).map(|grants| grants.writers.clone()).unwrap_or_default(),
         anonymous: record.is_some_and(|volume| volume.key.slot().is_some()),

@@ -62,7 +62,8 @@ impl Api {
         request: v1::DeleteProjectRequest,
     ) -> Result<v1::ChangeResponse, Status> {
         let project = parsed("project", &request.project).map_err(invalid)?;
-        let command = Command::DeleteProject { project, volumes: request.volumes };
+        let command =
+            Command::DeleteProject { project, volumes: request.volumes, expected_release: request.expected_release };
         changed(&self.change_anywhere(call, request.request, command).await?)
     }
 

@@ -92,7 +92,7 @@ fn mounts(spec: &ContainerSpec) -> BTreeMap<String, String> {
     let mounts = spec.mounts.iter().map(|mount| {
         let source = match &mount.source {
             MountSource::Volume { name, .. } => format!("volume {name}"),
-            MountSource::Anonymous => "a volume without a name".to_owned(),
+            MountSource::Anonymous => "an anonymous volume".to_owned(),
             MountSource::Bind { path, .. } => format!("{path} of the host"),
             MountSource::Image { reference, .. } => format!("image {reference}"),
             MountSource::Tmpfs { .. } => "tmpfs".to_owned(),

@@ -129,7 +129,7 @@ pub struct Assignment {
     /// `drain_ms`, as from before it was there: it does not become longer.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub drain_max_ms: u64,
-    /// Volumes without a name that earlier tasks of its slot left on the node, path inside to name in Docker: its container
+    /// Anonymous volumes that earlier tasks of its slot left on the node, path inside to name in Docker: its container
     /// gets the same ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub slot_volumes: BTreeMap<String, String>,

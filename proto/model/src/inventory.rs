@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::revision::Wall;
+use crate::spec::is_default;
 
 /// In `DataCheck::allowed_writers`: every container.
 pub const ANY_WRITER: &str = "*";
@@ -59,6 +60,9 @@ pub struct Found {
     pub created_at: Option<Wall>,
     /// It is known to have no files.
     pub is_empty: bool,
+    /// Of a host path: tells this directory from another at the same path, and survives a reboot. Otherwise 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directory_id: u64,
     /// Its driver keeps the data outside the node, as NFS does.
     pub is_remote: bool,
     /// Foreign containers that mount it, those that write first, at most `INVENTORY_USERS_MAX`.
@@ -66,6 +70,17 @@ pub struct Found {
 }
 
 impl Found {
+    /// The `directory_id` to remember; 0 if there are no files to lose.
+    pub fn id_with_files(&self) -> u64 {
+        if self.is_empty { 0 } else { self.directory_id }
+    }
+
+    /// Whether this is another directory than the one that had files, and is empty: the mount point of a disk that is
+    /// not mounted, or one that was created again. A directory that its own service has emptied keeps its id.
+    pub fn is_empty_in_place_of(&self, directory_id: u64) -> bool {
+        self.is_empty && directory_id != 0 && ![0, directory_id].contains(&self.directory_id)
+    }
+
     /// The name of a running foreign container that can write to it and is not among `allowed`.
     pub fn foreign_writer(&self, allowed: &BTreeSet<String>) -> Option<&str> {
         let is_allowed = |user: &ForeignUser| allowed.contains(&user.name) || allowed.contains(ANY_WRITER);
@@ -118,6 +133,9 @@ pub struct DataCheck {
     pub must_exist: bool,
     /// The volume had labels, so one without labels is another volume of the same name.
     pub labelled: bool,
+    /// The host path had files, in the directory of this id.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directory_id: u64,
     /// The task writes to it, so no foreign container may.
     pub exclusive: bool,
     /// Names of foreign containers that an admin has accepted as writers.
@@ -129,4 +147,14 @@ pub struct DataCheck {
 /// Whether Docker chose a volume's name.
 pub fn is_generated_name(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit())
+}
+
+/// How to return a project to Docker Compose without containers from a take-over. Compose would start empty on a host
+/// that lacks the data, and does not find anonymous volumes.
+pub fn leaving_by_hand(ctl: &str, project: &str) -> String {
+    format!(
+        "to go back to Compose, first move all the project's data to one node and name its anonymous volumes in the \
+         file (`{ctl} volume list -p {project}` shows both); then run `{ctl} delete project {project}`, and `docker \
+         compose up -d --force-recreate` on that node"
+    )
 }

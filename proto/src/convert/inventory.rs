@@ -20,6 +20,7 @@ mirror!(DataCheck {
     title: same,
     must_exist: same,
     labelled: same,
+    directory_id: same,
     exclusive: same,
     allowed_writers: set,
     anonymous: same,
@@ -56,6 +57,7 @@ impl From<&Found> for v1::FoundData {
             labelled: found.labelled,
             created_at_unix_ms: found.created_at.map(|at| at.0),
             is_empty: found.is_empty,
+            directory_id: found.directory_id,
             is_remote: found.is_remote,
             users: list_to(&found.users),
         }
@@ -71,6 +73,7 @@ impl TryFrom<v1::FoundData> for Found {
             labelled: wire.labelled,
             created_at: wire.created_at_unix_ms.map(Wall),
             is_empty: wire.is_empty,
+            directory_id: wire.directory_id,
             is_remote: wire.is_remote,
             users: list_from("users", wire.users)?,
         })

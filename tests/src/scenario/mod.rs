@@ -111,9 +111,13 @@ impl World {
             ["label", name, changes @ ..] => self.label(name, changes),
             ["apply", project] => self.apply(project, block, false),
             ["apply", project, "prune"] => self.apply(project, block, true),
-            ["delete", project] => self.tell_of(Command::DeleteProject { project: parse(project)?, volumes: false }),
+            ["delete", project] => self.tell_of(Command::DeleteProject {
+                project: parse(project)?,
+                volumes: false,
+                expected_release: None,
+            }),
             ["delete", project, "volumes"] => {
-                self.tell_of(Command::DeleteProject { project: parse(project)?, volumes: true })
+                self.tell_of(Command::DeleteProject { project: parse(project)?, volumes: true, expected_release: None })
             }
             ["delete-service", name] => self.tell_of(Command::DeleteService { service: key(name)?.0 }),
             ["scale", name, replicas] => {

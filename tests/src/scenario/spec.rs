@@ -56,10 +56,10 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
                 read_only: false,
                 selinux: None,
             }),
-            "path" => container.mounts.push(Mount {
+            "path" | "reads" => container.mounts.push(Mount {
                 source: MountSource::Bind { path: value.to_owned(), create: true, propagation: None },
                 target: "/data".to_owned(),
-                read_only: false,
+                read_only: option == "reads",
                 selinux: None,
             }),
             "needs" => {

@@ -86,7 +86,8 @@ async fn a_lost_host_is_taken_out_and_told_so_when_it_comes_back() {
     let engine = second.engine.clone();
     second.stop().await.expect("ends in order");
     until_node(&site, "second", "down").await;
-    let delete = v1::DeleteProjectRequest { request: request(), project: "shop".into(), volumes: true };
+    let delete =
+        v1::DeleteProjectRequest { request: request(), project: "shop".into(), volumes: true, expected_release: None };
     site.control().delete_project(delete).await.expect("is taken");
     let waits = format!("ctl node remove {}", site.snapshot().await.nodes[0].info.clone().unwrap_or_default().hostname);
     until("it is said what it waits for", async || {

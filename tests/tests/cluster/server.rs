@@ -293,6 +293,13 @@ async fn every_step_of_a_plan_is_what_then_happens() {
     let late = v1::ApplyProjectRequest { expected_release: Some(1), ..apply(3, of("web:3", 1)) };
     let refused = control.apply_project(late).await.expect_err("somebody was faster");
     assert_eq!(refused.code(), Code::Aborted);
+    let delete = |release| v1::DeleteProjectRequest {
+        project: "shop".into(),
+        expected_release: Some(release),
+        ..Default::default()
+    };
+    assert_eq!(control.delete_project(delete(1)).await.expect_err("somebody was faster").code(), Code::Aborted);
+    control.delete_project(delete(2)).await.expect("it is the current release");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,9 @@ use futures_util::{StreamExt, TryStreamExt};
 use proto::inventory::{Inventory, is_path};
 use proto::label;
 use std::collections::{BTreeSet, HashMap};
+use std::fs::Metadata;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -29,6 +31,16 @@ enum Content {
     Empty,
     /// It has files, or that cannot be ruled out.
     Some,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Look {
+    content: Content,
+    directory_id: u64,
+}
+
+impl Look {
+    const UNKNOWN: Look = Look { content: Content::Some, directory_id: 0 };
 }
 
 impl DockerRuntime {
@@ -54,15 +66,18 @@ impl DockerRuntime {
             inventory.found.retain(|name, _| asked.contains(name));
         }
         let paths = Vec::from_iter(inventory.found.keys().filter(|name| is_path(name)).cloned());
-        let looks = stream::iter(paths).map(|path| async move { (path.clone(), self.path_content(path).await) });
-        let mut contents: Vec<(String, Content)> = looks.buffer_unordered(AT_ONCE).collect().await;
+        let looks = stream::iter(paths).map(|path| async move { (path.clone(), self.look_at_path(path).await) });
+        let mut contents: Vec<(String, Look)> = looks.buffer_unordered(AT_ONCE).collect().await;
         // The agent may not see Docker's directory, so a volume is never absent for that.
-        let empty = move || Vec::from_iter(directories.into_iter().filter(|(_, dir)| content(dir) == Content::Empty));
-        contents.extend(spawn_blocking(empty).await.into_iter().flatten().map(|(name, _)| (name, Content::Empty)));
-        for (name, content) in contents {
+        let is_empty = |dir: &Path| look_at(dir).content == Content::Empty;
+        let empty = move || Vec::from_iter(directories.into_iter().filter(|(_, dir)| is_empty(dir)));
+        let empty = spawn_blocking(empty).await.into_iter().flatten();
+        contents.extend(empty.map(|(name, _)| (name, Look { content: Content::Empty, directory_id: 0 })));
+        for (name, Look { content, directory_id }) in contents {
             if content == Content::Absent {
                 inventory.found.remove(&name);
             } else if let Some(found) = inventory.found.get_mut(&name) {
+                found.directory_id = directory_id;
                 found.is_empty =
                     content == Content::Empty && !found.users.iter().any(|user| user.running && user.writes);
             }
@@ -75,14 +90,14 @@ impl DockerRuntime {
     }
 
     /// A stalled path is not looked at again until it has answered, since each look occupies a thread.
-    async fn path_content(&self, path: String) -> Content {
+    async fn look_at_path(&self, path: String) -> Look {
         if self.stalled_paths().contains(&path) {
-            return Content::Some;
+            return Look::UNKNOWN;
         }
         let own = path.clone();
-        let mut look = spawn_blocking(move || content(Path::new(&own)));
-        if let Ok(content) = tokio::time::timeout(PATH_WITHIN, &mut look).await {
-            return content.unwrap_or(Content::Some);
+        let mut look = spawn_blocking(move || look_at(Path::new(&own)));
+        if let Ok(look) = tokio::time::timeout(PATH_WITHIN, &mut look).await {
+            return look.unwrap_or(Look::UNKNOWN);
         }
         self.stalled_paths().insert(path.clone());
         let runtime = self.clone();
@@ -90,7 +105,7 @@ impl DockerRuntime {
             let _ = look.await;
             runtime.stalled_paths().remove(&path);
         });
-        Content::Some
+        Look::UNKNOWN
     }
 
     pub(super) async fn data_events(&self) -> Result<BoxStream<'static, DataHint>, RuntimeError> {
@@ -113,15 +128,25 @@ impl DockerRuntime {
     }
 }
 
-fn content(path: &Path) -> Content {
-    let is_empty = match std::fs::metadata(path) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Content::Absent,
-        Err(_) => false,
-        Ok(metadata) if !metadata.is_dir() => metadata.len() == 0,
-        // A new file system has this directory.
-        Ok(_) => {
-            std::fs::read_dir(path).is_ok_and(|mut all| all.all(|e| e.is_ok_and(|e| e.file_name() == "lost+found")))
+fn look_at(path: &Path) -> Look {
+    let metadata = match std::fs::metadata(path) {
+        Ok(metadata) => metadata,
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Look { content: Content::Absent, directory_id: 0 };
         }
+        Err(_) => return Look::UNKNOWN,
     };
-    if is_empty { Content::Empty } else { Content::Some }
+    // A new file system has `lost+found`.
+    let has_no_files =
+        || std::fs::read_dir(path).is_ok_and(|mut all| all.all(|e| e.is_ok_and(|e| e.file_name() == "lost+found")));
+    let is_empty = if metadata.is_dir() { has_no_files() } else { metadata.len() == 0 };
+    Look { content: if is_empty { Content::Empty } else { Content::Some }, directory_id: directory_id(&metadata) }
+}
+
+/// The time of birth, since inode numbers are reused and device numbers change at a reboot. Without one, the inode. A
+/// file has no id, because programs replace files whenever they write them.
+fn directory_id(metadata: &Metadata) -> u64 {
+    let born = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let born = born.and_then(|born| u64::try_from(born.as_micros()).ok()).filter(|born| *born != 0);
+    if metadata.is_dir() { born.unwrap_or_else(|| metadata.ino()) } else { 0 }
 }

@@ -77,6 +77,7 @@ fn found(identity: &Identity, volume: &Volume, users: Vec<ForeignUser>) -> Found
         labelled: !volume.labels.is_empty(),
         created_at: volume.created_at.as_ref().and_then(|at| when::parse(&at.to_string())),
         is_empty: false,
+        directory_id: 0,
         is_remote: volume.driver != "local" || is_network,
         users,
     }

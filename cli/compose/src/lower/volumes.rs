@@ -35,7 +35,7 @@ pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
             cx.remark(
                 item.at,
                 format!(
-                    "`{target}` is a volume without a name, kept for this service; to name it before its first start, write `data:{target}`"
+                    "`{target}` is an anonymous volume, kept for this service; to name it before its first start, write `data:{target}`"
                 ),
             );
         }

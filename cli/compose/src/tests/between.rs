@@ -29,7 +29,7 @@ fn volumes_of_another_service_are_named_here_too() {
     assert!(service(&all, "web").depends_on.contains_key(&"app".parse().expect("a name")));
     let nameless =
         refused("services:\n  a:\n    image: a\n    volumes_from: [b]\n  b:\n    image: a\n    volumes: [/data]\n");
-    assert!(nameless.contains("the volume of `b` at `/data` has no name"), "{nameless}");
+    assert!(nameless.contains("the volume of `b` at `/data` is anonymous"), "{nameless}");
     let circle =
         refused("services:\n  a:\n    image: a\n    volumes_from: [b]\n  b:\n    image: a\n    volumes_from: [a]\n");
     assert!(circle.contains("has a cycle"), "{circle}");

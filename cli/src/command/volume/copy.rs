@@ -75,6 +75,9 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> 
     if to_node.is_empty() {
         reachable(&snapshot, &chosen[0])
             .map_err(|failure| failure.hint("restore it onto another node with --to NODE"))?;
+    } else if !is_lost(&snapshot, volume) {
+        check_together(&snapshot, &chosen)
+            .map_err(|failure| failure.hint("move both with `ctl volume move`, and then restore without --to"))?;
     }
     agree(session, choice.yes, &format!("Stop the tasks of {title}, and restore it{onto} from {}?", path.display()))?;
     let mut previous = Vec::new();
@@ -115,7 +118,7 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
         }
         chosen.push(one);
     }
-    check_together(&snapshot, &chosen)?;
+    check_together(&snapshot, &chosen).map_err(|failure| failure.hint("name both in one command"))?;
     agree(session, args.yes || chosen.is_empty(), &format!("Stop their tasks and move them to {}?", to.hostname))?;
     let mut previous = Vec::new();
     let copy = async {
@@ -174,8 +177,7 @@ fn check_together(snapshot: &v1::Snapshot, chosen: &[ChosenVolume]) -> Result<()
         Vec::from_iter(chosen.iter().flat_map(|one| one.volume.services.iter().map(|s| (s, &one.volume.node))));
     for other in snapshot.volumes.iter().filter(|v| !is_chosen(v) && !v.kept && v.service.is_none()) {
         if let Some(service) = other.services.iter().find(|service| services.contains(&(service, &other.node))) {
-            let failure = Failure::refused(format!("{service} also needs volume {}", volumes::title(other)));
-            return Err(failure.hint("name both in one command"));
+            return Err(Failure::refused(format!("{service} also needs volume {}", volumes::title(other))));
         }
     }
     Ok(())

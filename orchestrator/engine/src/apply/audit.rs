@@ -92,7 +92,7 @@ fn what(command: &Command) -> Option<What> {
             let detail = if *prune { "prune" } else { "" };
             project("ApplyProject", &spec.name, detail.to_owned())
         }
-        Command::DeleteProject { project: name, volumes } => {
+        Command::DeleteProject { project: name, volumes, .. } => {
             project("DeleteProject", name, if *volumes { "with volumes".to_owned() } else { String::new() })
         }
         Command::DeleteService { service: key } => service("DeleteService", key, String::new()),

@@ -4,8 +4,8 @@ use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::refusal;
 use super::release::{NewRelease, admit_and_put};
+use super::{refusal, rollout};
 use crate::model::{Lifecycle, LifecycleAction, Origin};
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::state::State;
@@ -65,36 +65,53 @@ pub(super) fn start_with_dependencies(
 }
 
 /// Replaces the tasks of these services whose containers somebody has stopped, unless `outcome` is a refusal.
-pub(super) fn start_containers(state: &mut State, project: &ProjectName, names: &Names, outcome: Outcome) -> Outcome {
+pub(super) fn start_containers(
+    state: &mut State,
+    project: &ProjectName,
+    names: &Names,
+    mut outcome: Outcome,
+) -> Outcome {
     if state.has_inventories() && matches!(outcome, Outcome::Project { .. }) {
         let services = state.services_of(project).filter(|service| names.contains(&service.key.service));
         let tasks = services.flat_map(|service| state.tasks_of(&service.key));
-        let stopped = tasks.filter(|task| task.is_stopped_from_outside()).cloned().collect();
+        let stopped = Vec::from_iter(tasks.filter(|task| task.is_wanted() && task.is_stopped_from_outside()).cloned());
+        stopped.iter().for_each(|task| note_update(&mut outcome, &task.service.service));
         super::volume::replace_tasks(state, stopped, "an operator starts its service");
     }
     outcome
 }
 
 fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle, mut outcome: Outcome) -> Outcome {
-    let Outcome::Project { changed, services, .. } = &mut outcome else { return outcome };
+    if !matches!(outcome, Outcome::Project { .. }) {
+        return outcome;
+    }
     for name in names {
         let key = key(project, name);
         let Some(service) = state.services.get_mut(&key).filter(|service| service.lifecycle != to) else { continue };
         let service = Arc::make_mut(service);
-        (service.lifecycle, service.modified, *changed) = (to, state.revision, true);
+        (service.lifecycle, service.modified) = (to, state.revision);
         if to == Lifecycle::Started {
             // Services that start together do so in the order of `depends_on`.
             service.gates.retain(|dependency, _| !names.contains(dependency));
         }
         let kind = if to == Lifecycle::Stopped { "service-stopped" } else { "service-started" };
         state.record(key.to_string(), kind, String::new());
-        match services.iter_mut().find(|(listed, _)| listed == name) {
-            Some((_, change @ ServiceChange::Unchanged)) => *change = ServiceChange::Updated,
-            Some(_) => {}
-            None => services.push((name.clone(), ServiceChange::Updated)),
+        if to == Lifecycle::Started && state.has_inventories() {
+            rollout::retry_failed(state, &key);
         }
+        note_update(&mut outcome, name);
     }
     outcome
+}
+
+fn note_update(outcome: &mut Outcome, name: &ServiceName) {
+    let Outcome::Project { changed, services, .. } = outcome else { return };
+    *changed = true;
+    match services.iter_mut().find(|(listed, _)| listed == name) {
+        Some((_, change @ ServiceChange::Unchanged)) => *change = ServiceChange::Updated,
+        Some(_) => {}
+        None => services.push((name.clone(), ServiceChange::Updated)),
+    }
 }
 
 fn key(project: &ProjectName, service: &ServiceName) -> ServiceKey {

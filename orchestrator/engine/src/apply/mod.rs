@@ -109,7 +109,9 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             done(state, changed)
         }
         Command::PutProject { spec, expected_release, prune } => project::put(state, spec, *expected_release, *prune),
-        Command::DeleteProject { project, volumes } => project::delete(state, project, *volumes),
+        Command::DeleteProject { project, volumes, expected_release } => {
+            project::delete(state, project, *volumes, *expected_release)
+        }
         Command::DeleteService { service } => project::delete_service(state, service),
         Command::ScaleService { service, replicas } => project::scale(state, service, *replicas),
         Command::ChangeLifecycle { project, services, action } => lifecycle::change(state, project, services, *action),

@@ -39,13 +39,13 @@ fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u6
     if present.is_some_and(|p| p.deletion.is_some()) {
         return Some(Rejection::Deleting(spec.name.clone()));
     }
-    let release = present.map_or(0, |p| p.release);
-    match expected {
-        Some(expected) if expected != release => {
-            Some(Rejection::ReleaseMoved { project: spec.name.clone(), present: release, expected })
-        }
-        _ => None,
-    }
+    other_release(&spec.name, present, expected)
+}
+
+fn other_release(name: &ProjectName, project: Option<&Project>, expected: Option<u64>) -> Option<Rejection> {
+    let present = project.map_or(0, |project| project.release);
+    let expected = expected.filter(|expected| *expected != present)?;
+    Some(Rejection::ReleaseMoved { project: name.clone(), present, expected })
 }
 
 /// Adds existing services that the spec omits, unless `prune` is set.
@@ -70,7 +70,10 @@ fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool
 }
 
 /// Removes a project: its tasks stop, dependants first, then it is forgotten.
-pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool) -> Outcome {
+pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool, expected: Option<u64>) -> Outcome {
+    if let Some(refusal) = state.project(name).and_then(|present| other_release(name, Some(present), expected)) {
+        return Outcome::Rejected(refusal);
+    }
     if volumes {
         volume::retry_removals(state, name);
     }

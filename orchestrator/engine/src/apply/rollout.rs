@@ -282,6 +282,14 @@ fn pause_by_operator(state: &mut State, service: &Service) -> Outcome {
     done(state, true)
 }
 
+/// A stopped service starts with new tasks, so a rollout that had failed is judged again.
+pub(super) fn retry_failed(state: &mut State, key: &ServiceKey) {
+    let has_failed = |rollout: &Rollout| matches!(rollout.state, RolloutState::Failed { .. });
+    if let Some(service) = state.service(key).filter(|s| s.rollout.as_ref().is_some_and(has_failed)).cloned() {
+        resume(state, &service);
+    }
+}
+
 /// Resumes a paused or failed rollout, resetting its failures and deadlines.
 fn resume(state: &mut State, service: &Service) -> Outcome {
     let key = &service.key;

@@ -7,7 +7,7 @@ use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
 
 use super::{Explanation, Summary, counts, span};
-use crate::model::{Rollout, RolloutState, Service};
+use crate::model::{Rollout, RolloutState, Service, Task};
 use crate::reconcile::{SlotProgress, progress};
 use crate::slot_set::SlotSet;
 use crate::state::State;
@@ -15,7 +15,7 @@ use crate::words::ago;
 
 /// A service's status during a rollout; `None` if no rollout is unfinished.
 pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option<Summary<ServiceState>> {
-    let rollout = service.rollout.as_ref()?;
+    let rollout = service.rollout.as_ref().filter(|rollout| !is_superseded(state, service, rollout))?;
     match (&rollout.state, &rollout.back) {
         (RolloutState::Running, None) if worst.is_empty() => {
             Some(Summary::new(ServiceState::Updating, done_words(state, service)))
@@ -31,6 +31,13 @@ pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option
         (RolloutState::Failed { cause }, _) => Some(Summary::new(ServiceState::Degraded, cause.clone())),
         (RolloutState::Done, _) => None,
     }
+}
+
+/// Whether a rollout that has ended no longer explains the service, because a task now waits for its node or its data.
+fn is_superseded(state: &State, service: &Service, rollout: &Rollout) -> bool {
+    let is_held = |task: &Task| !state.is_node_up(task.node) || super::data::next(state, task).is_some();
+    let has_ended = matches!(rollout.state, RolloutState::Failed { .. } | RolloutState::Done);
+    has_ended && state.tasks_of(&service.key).any(|task| task.is_wanted() && is_held(task))
 }
 
 /// `1 of 4 slots done`.
@@ -50,6 +57,9 @@ pub fn slots(state: &State, service: &Service) -> Vec<(Slot, SlotProgress)> {
 /// The answer of `ctl why` for a service whose rollout is unfinished or was rolled back.
 pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explanation> {
     let rollout = service.rollout.as_ref().filter(|r| !r.is_done() || r.back.is_some())?;
+    if is_superseded(state, service, rollout) {
+        return None;
+    }
     let summary = super::service(state, service);
     let now = format!(
         "{} is {}: {}, {} ready",

@@ -22,10 +22,10 @@ pub struct Need {
 pub enum Tie {
     /// The data is on one node, and tasks run only there.
     Node,
-    /// A host path that the service does not keep data in. Another service of the project may.
-    Reads,
+    /// A host path that the service does not keep data in, though another may. A node that has it is preferred.
+    Preferred,
     /// `on_lost`, or the volume's driver, says that other nodes have the same data.
-    Loose,
+    Portable,
     /// It is declared as `shared_storage`.
     Shared,
 }
@@ -71,8 +71,8 @@ pub fn needs(
         let writes = if is_path(&name) { mount.data_path().is_some() } else { !mount.read_only };
         let tie = match is_path(&name) {
             _ if spec.is_shared_storage(&key) => Tie::Shared,
-            is_path if moves_on && (is_path || external) => Tie::Loose,
-            true if !writes => Tie::Reads,
+            is_path if moves_on && (is_path || external) => Tie::Portable,
+            true if !writes => Tie::Preferred,
             _ => Tie::Node,
         };
         if needs.get(&name).is_none_or(|known| writes && !known.writes) {

@@ -164,7 +164,7 @@ impl fmt::Display for StopFirst {
             StopFirst::HostPort { port } => write!(f, "{}", Collision::HostPort(*port)),
             StopFirst::Volume { volume } => write!(f, "{}", Collision::Volume(volume.clone())),
             StopFirst::HostPath { path } => write!(f, "{}", Collision::HostPath(path.clone())),
-            StopFirst::SlotVolume { path } => write!(f, "both write to the volume without a name at `{path}`"),
+            StopFirst::SlotVolume { path } => write!(f, "both write to the anonymous volume at `{path}`"),
         }
     }
 }

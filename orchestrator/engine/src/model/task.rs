@@ -97,6 +97,11 @@ impl Task {
         self.desired == Desired::Prepare
     }
 
+    /// Whether its node has reported a container for it, running or not.
+    pub fn has_container(&self) -> bool {
+        matches!(self.status.phase, Phase::Starting | Phase::Running | Phase::Exited)
+    }
+
     /// Whether the task is ready or has completed, and is not stopping.
     pub fn is_satisfied(&self) -> bool {
         self.is_wanted() && (self.status.is_ready() || self.is_complete())

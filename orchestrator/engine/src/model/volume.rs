@@ -82,6 +82,9 @@ pub struct Volume {
     /// Its node has reported it with labels.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labelled: bool,
+    /// Of a host path: the `Found::directory_id` that it had when it was last reported with files.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directory_id: u64,
     /// Docker refused to remove it, and the removal is not tried again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removal_refused: bool,
@@ -89,6 +92,9 @@ pub struct Volume {
     /// of the remaining slots count.
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_slot: Option<Slot>,
+    /// The copy of the services that have only one. A global service may mount the same name on all other nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_primary: bool,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,
@@ -114,6 +120,9 @@ pub fn title(project: &ProjectName, name: &str) -> String {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub struct VolumeGrants {
+    /// The owner, while `projects` has any. Those may have records too, so the records no longer tell.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub owner: Option<ProjectName>,
     /// Projects that may mount it although it is not theirs.
     pub projects: BTreeSet<ProjectName>,
     /// Names of foreign containers that may write to it beside tasks.

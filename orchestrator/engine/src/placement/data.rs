@@ -19,6 +19,8 @@ use crate::state::State;
 pub enum DataRefusal {
     Locked(String),
     Removing(String),
+    /// The node's copy belongs to this other project.
+    Closed(String, ProjectName),
     /// With the names of the nodes that have it, if they are known.
     Elsewhere(String, String),
     /// A node has not said yet whether it has the data.
@@ -117,7 +119,7 @@ impl DataRules {
         }) else {
             return;
         };
-        for (_, location) in self.needs.iter_mut().filter(|(need, _)| need.tie == Tie::Reads) {
+        for (_, location) in self.needs.iter_mut().filter(|(need, _)| need.tie == Tie::Preferred) {
             if matches!(location, Location::Found(nodes) if nodes.is_disjoint(&home)) {
                 *location = Location::Anywhere;
             }
@@ -163,6 +165,9 @@ impl DataRules {
         self.hold.clone().map_or(Ok(()), Err)?;
         for (need, location) in &self.needs {
             match state.record_on(&self.project, &need.name, node.info.id) {
+                Some(volume) if state.is_closed_to(&self.project, volume) => {
+                    return Err(DataRefusal::Closed(need.to_string(), volume.key.project.clone()));
+                }
                 Some(volume) if volume.removing => return Err(DataRefusal::Removing(need.to_string())),
                 Some(volume) if volume.locked_until.is_some() => return Err(DataRefusal::Locked(need.to_string())),
                 _ if self.copies_wanted == usize::MAX => {}
@@ -289,6 +294,7 @@ impl DataRefusal {
         match self {
             DataRefusal::Locked(_) => "volume-locked",
             DataRefusal::Removing(_) => "volume-going",
+            DataRefusal::Closed(..) => "volume-of-other-project",
             DataRefusal::Elsewhere(..) => "volume-elsewhere",
             DataRefusal::Unanswered(..) => "volume-unanswered",
             DataRefusal::Ambiguous(_) => "volume-ambiguous",
@@ -305,6 +311,7 @@ impl fmt::Display for DataRefusal {
         match self {
             DataRefusal::Locked(what) => write!(f, "{what} is being copied"),
             DataRefusal::Removing(what) => write!(f, "{what} is being removed"),
+            DataRefusal::Closed(what, owner) => write!(f, "its copy of {what} belongs to project {owner}"),
             DataRefusal::Elsewhere(what, nodes) => write!(f, "{what} is on {nodes}"),
             DataRefusal::Unanswered(what, node) => write!(f, "{node} has not said yet whether it has {what}"),
             DataRefusal::Ambiguous(text) | DataRefusal::Apart(text) => f.write_str(text),

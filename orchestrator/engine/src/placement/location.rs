@@ -52,7 +52,7 @@ pub fn discovered(state: &State, project: &ProjectName, name: &str) -> Discovere
 pub fn is_open(state: &State, project: &ProjectName, need: &Need) -> bool {
     match need.tie {
         Tie::Node => !state.copies(project, &need.name).iter().any(|copy| copy.is_live()),
-        Tie::Reads | Tie::Loose | Tie::Shared => need.is_path() || need.external,
+        Tie::Preferred | Tie::Portable | Tie::Shared => need.is_path() || need.external,
     }
 }
 
@@ -81,11 +81,8 @@ pub fn locate(state: &State, project: &ProjectName, spec: &ServiceSpec, need: &N
             (true, false) => Location::Anywhere,
         };
     }
-    let is_of_compose = |node: NodeId| {
-        let mut containers = state.inventory(node).into_iter().flat_map(|i| i.compose_of(project.as_str()));
-        containers.any(|container| container.mounts.values().any(|name| *name == need.name))
-    };
-    let nodes = prefer(prefer(with_data, is_of_compose), |node| is_allowed(state, spec, node));
+    let nodes = prefer(with_data, |node| is_of_compose(state, project, &need.name, node));
+    let nodes = prefer(nodes, |node| is_allowed(state, spec, node));
     let is_one_store = nodes.iter().all(|node| state.found(*node, &need.name).is_some_and(|found| found.is_remote));
     if nodes.len() <= copies_wanted(spec) || is_one_store { Location::Found(nodes) } else { Location::Ambiguous(nodes) }
 }
@@ -99,8 +96,11 @@ fn among_records(state: &State, project: &ProjectName, spec: &ServiceSpec, live:
     }
     let is_per_node =
         || state.services_of(project).any(|s| copies_wanted(&s.spec) >= nodes.len() && s.mounts(&live[0].docker_name));
-    if nodes.len() <= copies_wanted(spec) || is_per_node() {
+    if nodes.len() <= copies_wanted(spec) {
         return Location::Recorded(nodes);
+    }
+    if is_per_node() {
+        return Location::Recorded(if copies_wanted(spec) == 1 { primary(state, project, live, nodes) } else { nodes });
     }
     let used: Nodes = pinning().filter(|copy| state.is_volume_used(copy)).map(|copy| copy.key.node).collect();
     if !used.is_empty() {
@@ -113,6 +113,20 @@ fn among_records(state: &State, project: &ProjectName, spec: &ServiceSpec, live:
     // Before State 11, replicas with a host path were spread over the nodes. They go on with a directory on each.
     let is_spread = live[0].is_path() && nodes.len() <= spec.replicas as usize;
     if nodes.len() <= copies_wanted(spec) || is_spread { Location::Recorded(nodes) } else { Location::Ambiguous(nodes) }
+}
+
+/// Of the copies that a service has on several nodes, the one for another service that has only one.
+fn primary(state: &State, project: &ProjectName, live: &[&Arc<Volume>], nodes: Nodes) -> Nodes {
+    let name = &live[0].docker_name;
+    let nodes = prefer(nodes, |node| live.iter().any(|copy| copy.key.node == node && copy.is_primary));
+    let nodes = prefer(nodes, |node| is_of_compose(state, project, name, node));
+    prefer(nodes, |node| state.found(node, name).is_some_and(|found| !found.is_empty))
+}
+
+/// Whether Docker Compose's containers of the project mount the node's copy.
+fn is_of_compose(state: &State, project: &ProjectName, name: &str, node: NodeId) -> bool {
+    let mut containers = state.inventory(node).into_iter().flat_map(|i| i.compose_of(project.as_str()));
+    containers.any(|container| container.mounts.values().any(|own| own == name))
 }
 
 /// Configuration and shared storage tie a task to no node, but a node that has them is better than one that has not.

@@ -54,15 +54,11 @@ impl State {
     /// volume that another project shares with it. Host paths are never another project's.
     pub fn copies(&self, project: &ProjectName, name: &str) -> Vec<&Arc<Volume>> {
         let rank = |volume: &Volume| (volume.key.project != *project, volume.key.slot().is_some());
-        let candidates = || self.records_of(name).filter(|volume| volume.key.project == *project || !is_path(name));
+        let is_meant =
+            |volume: &Volume| volume.key.project == *project || !is_path(name) && !self.is_closed_to(project, volume);
+        let candidates = || self.records_of(name).filter(|volume| is_meant(volume));
         // When the copy of a shared volume was abandoned, either project may have made the next one.
-        let sharing = self.grants(name).map(|grants| &grants.projects);
-        let counts = |volume: &&Arc<Volume>| {
-            let owner = &volume.key.project;
-            let is_meant =
-                |sharing: &BTreeSet<_>| owner == project || sharing.contains(owner) || sharing.contains(project);
-            volume.is_live() && sharing.is_some_and(is_meant)
-        };
+        let counts = |volume: &&Arc<Volume>| volume.is_live() && self.takes_part_in_sharing(project, name);
         let best = candidates().filter(counts).map(|volume| rank(volume)).min();
         let best = best.or_else(|| candidates().map(|volume| rank(volume)).min());
         candidates().filter(|volume| Some(rank(volume)) == best).collect()
@@ -78,8 +74,8 @@ impl State {
     /// Whether the node has had this copy, and reports that it is gone or was created again by something else.
     pub fn is_missing(&self, volume: &Volume) -> bool {
         let Some(inventory) = self.inventory(volume.key.node).filter(|_| !volume.is_new) else { return false };
-        let is_another = inventory.found.get(&volume.docker_name).is_some_and(|f| volume.labelled && !f.labelled);
-        is_another || inventory.lacks(&volume.docker_name)
+        let is_another = |f: &Found| volume.labelled && !f.labelled || f.is_empty_in_place_of(volume.directory_id);
+        inventory.found.get(&volume.docker_name).is_some_and(is_another) || inventory.lacks(&volume.docker_name)
     }
 
     pub fn grants(&self, name: &str) -> Option<&VolumeGrants> {
@@ -104,7 +100,7 @@ impl State {
         for need in needs.iter_mut().filter(|need| need.external && need.tie == Tie::Node) {
             let mut found = self.found_on(&need.name).peekable();
             if found.peek().is_some() && found.all(|(_, found)| found.is_remote) {
-                need.tie = Tie::Loose;
+                need.tie = Tie::Portable;
             }
         }
         needs

@@ -9,6 +9,7 @@ pub(crate) mod clients;
 mod data;
 pub(crate) mod hash;
 pub mod invariant;
+mod ownership;
 pub(crate) mod requests;
 mod sealing;
 mod stored;

@@ -4,11 +4,11 @@
 
 use proto_model::id::{NodeId, ServiceKey, Slot};
 use proto_model::spec::ServiceSpec;
-use proto_model::task_state::Phase;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::State;
+use crate::model::data::copies_wanted;
 use crate::model::{Need, Service, StopFirst, Task, Tie, Volume, VolumeKey};
 
 impl State {
@@ -23,8 +23,10 @@ impl State {
             locked_until: None,
             is_new: false,
             labelled: false,
+            directory_id: 0,
             removal_refused: false,
             last_slot: None,
+            is_primary: false,
             created_at: self.wall,
             modified: self.revision,
         }
@@ -73,9 +75,8 @@ impl State {
         }
         // The image's volumes are known once a container has run. Until then, assume any path the manifest does not
         // mount.
-        let was_made = |t: &&Arc<Task>| matches!(t.status.phase, Phase::Starting | Phase::Running | Phase::Exited);
         let known =
-            self.tasks_in(&service.key, slot).filter(|t| t.spec_hash == service.spec_hash).filter(was_made).last();
+            self.tasks_in(&service.key, slot).filter(|t| t.spec_hash == service.spec_hash && t.has_container()).last();
         let names = service.volumes.iter().map(|(name, v)| v.name_in_docker(&service.key.project, name));
         let names: Vec<String> = names.collect();
         let is_needed = |volume: &&Arc<Volume>| {
@@ -111,7 +112,7 @@ impl State {
 
     /// The same without shared storage: the records that tie a task to its node.
     pub fn tying_volumes<'a>(&'a self, task: &Task) -> Vec<&'a Arc<Volume>> {
-        self.records_mounted(task, |need| matches!(need.tie, Tie::Node | Tie::Reads))
+        self.records_mounted(task, |need| matches!(need.tie, Tie::Node | Tie::Preferred))
     }
 
     fn records_mounted<'a>(&'a self, task: &Task, counts: fn(&Need) -> bool) -> Vec<&'a Arc<Volume>> {
@@ -130,7 +131,19 @@ impl State {
     /// Whether the task has data on its node, and its service went on without all of it.
     pub fn has_abandoned_volumes(&self, task: &Task) -> bool {
         let volumes = self.tying_volumes(task);
-        !volumes.is_empty() && volumes.iter().all(|volume| volume.abandoned)
+        volumes.iter().all(|volume| volume.abandoned) && volumes.iter().any(|volume| self.would_leave(task, volume))
+    }
+
+    /// Whether the task's replacement would not be on this abandoned copy, or would take it into use again. Otherwise
+    /// replacing the task would never end: a task that runs on every node also runs beside other services' old copies.
+    fn would_leave(&self, task: &Task, volume: &Volume) -> bool {
+        let Some(service) = self.service(&task.service).filter(|_| self.has_inventories()) else { return true };
+        let ties = |needs: Vec<Need>| needs.iter().any(|need| need.name == volume.docker_name && need.tie == Tie::Node);
+        let keeps_data = volume.key.slot().is_some() || ties(self.needs_of_task(task));
+        match copies_wanted(&service.spec) {
+            1 => keeps_data || self.services_of(&task.service.project).any(|other| ties(self.needs(other))),
+            _ => keeps_data && volume.key.project == task.service.project,
+        }
     }
 
     /// Why the service must be updated stop-first, including because of volumes that its image declares.

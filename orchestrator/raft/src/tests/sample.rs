@@ -54,7 +54,10 @@ pub(super) fn every_command() -> Vec<(&'static str, Command)> {
         ("put-blob", command(7)),
         ("put-secret", Command::PutBlob { digest: digest(8), kind: BlobKind::Secret, content: sealed() }),
         ("put-project", Command::PutProject { spec: Box::new(project()), expected_release: Some(3), prune: true }),
-        ("delete-project", Command::DeleteProject { project: service.project.clone(), volumes: true }),
+        (
+            "delete-project",
+            Command::DeleteProject { project: service.project.clone(), volumes: true, expected_release: None },
+        ),
         ("delete-service", Command::DeleteService { service: service.clone() }),
         ("scale-service", Command::ScaleService { service, replicas: 4 }),
         ("register-node", Command::RegisterNode { info: node() }),
@@ -333,7 +336,7 @@ pub(super) fn restarted() -> (&'static str, Command) {
     ("report-statuses-9", Command::ReportStatuses { node: NodeId(1), reports: vec![(TaskId(1), status)] })
 }
 
-/// What a node says of a task with a volume without a name, and a task that is prepared because of it; known since version 10.
+/// What a node says of a task with an anonymous volume, and a task that is prepared because of it; known since version 10.
 pub(super) fn with_slot_volumes() -> [(&'static str, Command); 2] {
     let volumes = [("/data".to_owned(), "shop_web-1_data-00c0ffee".to_owned())].into();
     let status = TaskStatus { incarnation: 7, sequence: 11, restarts: Some(2), volumes, ..status() };

@@ -552,7 +552,7 @@ impl Default for UpdateSpec {
 }
 
 /// What an earlier version wrote without a field has that field's default; writing it out would change hashes.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

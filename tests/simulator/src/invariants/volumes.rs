@@ -1,5 +1,5 @@
 //! Data stay: a volume of the cluster's own has one home, never an empty twin (but of a global service), and is removed only if that was asked for.
-//! The same holds of the volume without a name that an image declares; and no two containers of a slot ever write to it at once.
+//! The same holds of the anonymous volume that an image declares; and no two containers of a slot ever write to it at once.
 
 use orchestrator::engine::model::{Volume, VolumeKey};
 use orchestrator::engine::{Command, State};
@@ -27,7 +27,7 @@ impl Promise for Volumes {
             Fact::Started { host, container, .. } => one_writer(world, *host, container),
             Fact::VolumeRemoved { name } => {
                 let asked = world.requests.iter().any(|r| match &r.command {
-                    Command::DeleteProject { project, volumes: true } => name.starts_with(project.as_str()),
+                    Command::DeleteProject { project, volumes: true, .. } => name.starts_with(project.as_str()),
                     _ => false,
                 });
                 if asked { Ok(()) } else { Err(format!("{name} is removed and nobody asked for that")) }
@@ -69,7 +69,7 @@ fn with_its_data(before: &State, after: &State) -> Result<(), String> {
     Ok(())
 }
 
-/// Nobody else runs with the container's volume without a name.
+/// Nobody else runs with the container's anonymous volume.
 fn one_writer(world: &World, host: usize, container: &str) -> Result<(), String> {
     let docker = &world.hosts[host];
     let Some(own) = docker.containers.get(container) else { return Ok(()) };

@@ -54,7 +54,7 @@ impl World {
     pub(super) fn delete_all(&mut self) {
         let names: Vec<ProjectName> = self.state.projects().map(|p| p.name.clone()).collect();
         for project in names {
-            self.ask_for(Command::DeleteProject { project, volumes: true });
+            self.ask_for(Command::DeleteProject { project, volumes: true, expected_release: None });
         }
     }
 
@@ -111,7 +111,7 @@ impl World {
             22 => Command::SteerRollout { service: key, how: Steer::Pause },
             23 | 24 => Command::SteerRollout { service: key, how: Steer::Resume },
             16 => Command::DeleteService { service: key },
-            17 => Command::DeleteProject { project: name, volumes: self.rng.chance(500) },
+            17 => Command::DeleteProject { project: name, volumes: self.rng.chance(500), expected_release: None },
             18 => {
                 // Something nobody can hold.
                 let mut spec = spec;

@@ -1,4 +1,4 @@
-//! Promise: data that a service keeps in a volume without a name are there after every change of it, under the names that its
+//! Promise: data that a service keeps in an anonymous volume are there after every change of it, under the names that its
 //! file says; and an idle node's network comes back when somebody removed it.
 
 use serde_json::Value;
@@ -27,7 +27,7 @@ impl Drop for Database {
 }
 
 #[test]
-fn data_without_a_name_outlive_every_change_of_their_service() {
+fn an_anonymous_volume_outlives_every_change_of_its_service() {
     let mut dev = Dev::start("data");
     let image = Database::build(&dev);
     let called = format!("mydb-{}", dev.unique);
@@ -42,7 +42,7 @@ fn data_without_a_name_outlive_every_change_of_their_service() {
     };
     let serve = "cat /run/secrets/token && exec sleep 1000";
     let first = dev.apply(&release("1", serve)).expect(0);
-    assert!(first.err.contains("keeps /data in a volume without a name"), "{}", first.err);
+    assert!(first.err.contains("keeps /data in an anonymous volume"), "{}", first.err);
     docker(&["exec", &called, "sh", "-c", "echo row >/data/table"]);
     docker(&["exec", "--user", "0", &called, "sh", "-c", "echo more >/more/table"]);
     let volumes = |name: &str| -> Vec<String> {

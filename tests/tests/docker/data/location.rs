@@ -13,6 +13,7 @@ fn a_service_runs_where_its_data_is() {
     a_volume_that_exists_decides(&cluster);
     the_user_chooses_between_copies(&cluster);
     services_that_share_data_are_together(&cluster);
+    a_move_follows_the_file_and_can_be_repeated(&cluster);
     data_on_a_lost_host_is_waited_for(&cluster);
 }
 
@@ -59,6 +60,32 @@ fn services_that_share_data_are_together(cluster: &Cluster) {
     assert_eq!(at("web"), at("worker"));
     first.refuses("ctl volume use group:/mistyped --node pi --yes", "does not exist");
     first.ok("ctl delete project group --volumes --yes");
+}
+
+fn a_move_follows_the_file_and_can_be_repeated(cluster: &Cluster) {
+    let first = &cluster.hosts[0];
+    first.apply(&database("m", "data", "{}"));
+    first.apply(&database("m", "data", "{name: v2}"));
+    let from = host_of(cluster, "m-db-1");
+    let to = if from == 1 { 2 } else { 1 };
+    let (source, target) = (&cluster.hosts[from], &cluster.hosts[to]);
+    put_row(source, "m-db-1", "second");
+    let relocate = format!("ctl volume move m/data --to {} --yes", Cluster::node_name(to));
+
+    // On this link the copy would take a minute.
+    source.ok("docker exec m-db-1 dd if=/dev/urandom of=/data/large bs=1M count=64");
+    cluster.switch.sh(&format!("tc qdisc add dev port{to} root tbf rate 10mbit burst 32k latency 20ms"));
+    first.ok(&format!("{relocate} >said 2>&1 & echo $! >mover"));
+    until_says(target, "docker volume ls -q", "incoming");
+    first.ok("kill $(cat mover)");
+    cluster.switch.sh(&format!("tc qdisc del dev port{to} root"));
+    eventually("it runs where it was", || row(source, "m-db-1").as_deref() == Some("second"));
+    eventually("nothing is left", || !target.ok("docker volume ls -q").contains("v2"));
+
+    source.ok("docker exec m-db-1 rm /data/large");
+    first.ok(&relocate);
+    assert_eq!(row(target, "m-db-1").as_deref(), Some("second"));
+    first.ok("ctl delete project m --volumes --yes");
 }
 
 fn data_on_a_lost_host_is_waited_for(cluster: &Cluster) {

@@ -30,6 +30,7 @@ fn a_stopped_service_keeps_its_volume_or_is_told_that_it_is_gone() {
         until_it_has_its_row(&host);
         if kind == EngineKind::Containerd {
             a_deleted_volume_is_not_made_anew(&host);
+            a_disk_that_is_not_mounted_is_waited_for(&host);
         }
     }
 }
@@ -45,6 +46,20 @@ fn a_deleted_volume_is_not_made_anew(host: &Host) {
     assert_eq!(host.ok("cat data.tar"), "good");
     host.ok("ctl volume use p/data --empty --yes");
     eventually("it runs without data", || row(host, "p-db-1").as_deref() == Some(""));
+}
+
+/// Renaming stands in for unmounting: both leave another, empty directory at the path.
+fn a_disk_that_is_not_mounted_is_waited_for(host: &Host) {
+    host.ok("mkdir disk; echo mounted >disk/row");
+    let mount = format!("{}/disk:/data", host.engine.beside().display());
+    host.apply(&project("disk", &[mounting("db", &[&mount], "")]));
+    host.ok("ctl stop disk/db; mv disk unmounted; mkdir disk");
+    host.refuses("ctl start disk/db", "is not the directory that had the data");
+    assert_eq!(row(host, "disk-db-1"), None);
+    host.ok("ctl stop disk/db; rmdir disk; mv unmounted disk; ctl start disk/db");
+    assert_eq!(row(host, "disk-db-1").as_deref(), Some("mounted"));
+    // A directory that was only emptied is the same one.
+    host.ok("rm disk/row; ctl restart disk/db");
 }
 
 #[test]
@@ -66,7 +81,7 @@ fn a_container_that_a_tool_stopped_stays_so(host: &mut Host) {
 
     host.ok("docker stop p-db-1");
     until_says(host, "ctl why p/db", "ctl start p/db");
-    host.ok("ctl start p/db");
+    assert!(host.ok("ctl start p/db").contains("p/db starts"));
     until_it_has_its_row(host);
 
     host.engine.stop();

@@ -3,7 +3,7 @@
 //! Compose's containers show which data the project really uses. Whoever runs next must get exactly that data.
 
 use proto_model::id::{NodeId, ProjectName};
-use proto_model::inventory::{ComposeContainer, Inventory, describe, is_generated_name, is_path};
+use proto_model::inventory::{ComposeContainer, Inventory, describe, is_generated_name, is_path, leaving_by_hand};
 use proto_model::spec::{ProjectSpec, ServiceSpec, is_configuration};
 
 use super::needs::Wanted;
@@ -153,11 +153,8 @@ pub fn check_hand_back(state: &State, project: &ProjectName, node: NodeId) -> Re
     for container in containers.filter(|container| container.retired) {
         let spec = state.project(project).map(|project| project.spec());
         if let Some(other) = spec.and_then(|spec| other_mounts(spec, container, &host).into_iter().next()) {
-            return Err(format!(
-                "{}: {}; instead of handing back, run `ctl delete project {project}`, and `docker compose up -d \
-                 --force-recreate` with the current file",
-                container.service, other.message
-            ));
+            let hint = leaving_by_hand("ctl", project.as_str());
+            return Err(format!("{}: {}; {hint}", container.service, other.message));
         }
         for name in container.mounts.values() {
             let copies = state.copies(project, name);

@@ -19,9 +19,8 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>]) -> Ve
     }
     let refusal = |one: &Wanted<'_>| {
         let name = &one.need.name;
-        let recorded = recorded_owner(state, name).cloned();
-        let labelled = || state.found_on(name).find_map(|(_, found)| found.project.parse::<ProjectName>().ok());
-        let owner = recorded.or_else(|| named.get(name).map(|project| (*project).clone())).or_else(labelled)?;
+        let known = state.recorded_owner(name).or_else(|| named.get(name).copied()).cloned();
+        let owner = known.or_else(|| state.labelled_owner(name))?;
         let hint = format!(
             "give this volume a `name:` of its own; or, if both projects are meant to use it, an admin can run `ctl \
              volume share {} {}`",
@@ -39,7 +38,7 @@ pub fn of_other_compose_projects(state: &State, spec: &ProjectSpec) -> Vec<Field
     let refusal = |one: &Wanted<'_>| {
         let name = &one.need.name;
         // Once a project of the cluster owns it, `admit` refuses it.
-        recorded_owner(state, name).is_none().then_some(())?;
+        state.recorded_owner(name).is_none().then_some(())?;
         let mut creators = state.found_on(name).map(|(_, found)| &found.compose_project);
         let owner = creators.find(|owner| !owner.is_empty() && **owner != spec.name.as_str())?;
         let message = format!("in Docker it is called `{name}`, and Docker Compose created that for project {owner}");
@@ -55,16 +54,9 @@ fn new_claims<'a, 'b>(state: &State, spec: &ProjectSpec, all: &'a [Wanted<'b>]) 
     let present = state.services_of(project).flat_map(|service| &service.volumes);
     let mut settled: BTreeSet<String> = present.map(|(key, volume)| volume.name_in_docker(project, key)).collect();
     let is_allowed = |name: &str| {
-        recorded_owner(state, name) == Some(project)
-            || state.grants(name).is_some_and(|grants| grants.projects.contains(project))
+        let has_own_copy = state.records_of(name).any(|volume| volume.key.project == *project && !volume.external);
+        has_own_copy || state.takes_part_in_sharing(project, name)
     };
     let volumes = all.iter().filter(|one| !one.need.is_path() && settled.insert(one.need.name.clone()));
     volumes.filter(|one| !is_allowed(&one.need.name)).collect()
-}
-
-/// The project that had a volume first. One that it was shared with may have a record of its own on another node. The
-/// record of an external volume only says where it is.
-fn recorded_owner<'a>(state: &'a State, name: &str) -> Option<&'a ProjectName> {
-    let first = state.records_of(name).filter(|volume| !volume.external).min_by_key(|volume| volume.uid.created);
-    first.map(|volume| &volume.key.project)
 }

@@ -1,7 +1,8 @@
 //! What operators do to one copy of a volume: abandon, remove, lock, move, or choose it.
 
 use proto_model::id::NodeId;
-use proto_model::inventory::{describe, is_path};
+use proto_model::inventory::{Found, describe, is_path};
+use std::sync::Arc;
 
 use super::by_key;
 use super::edit::{abandon, forget, new_record, retry_blocked, update};
@@ -52,7 +53,11 @@ fn record(state: &State, key: &VolumeKey, action: VolumeAction) -> Result<Volume
     }
     let name = key.data_name().filter(|_| state.node(key.node).is_some()).ok_or(UNKNOWN)?;
     let copies = state.copies(&key.project, name);
-    if let Some(other) = copies.iter().find(|copy| copy.key.project != key.project) {
+    let is_named = state.services_of(&key.project).any(|service| service.mounts(name));
+    let is_meant = is_named || !copies.is_empty();
+    let is_in_the_way = |v: &&Arc<Volume>| state.is_closed_to(&key.project, v) && (v.key.node == key.node || !is_meant);
+    let shared = copies.iter().copied().find(|copy| copy.key.project != key.project);
+    if let Some(other) = shared.or_else(|| state.records_of(name).find(is_in_the_way)) {
         return Err(format!("belongs to another project; name it as {}", other.key.title()));
     }
     let mounting = || state.services().filter(|service| !is_path(name) && service.mounts(name));
@@ -60,9 +65,8 @@ fn record(state: &State, key: &VolumeKey, action: VolumeAction) -> Result<Volume
         return Err(format!("belongs to another project; name it as {}", title(&other.key.project, name)));
     }
     let chooses = matches!(action, VolumeAction::Use | VolumeAction::UseEmpty);
-    let is_named = state.services_of(&key.project).any(|service| service.mounts(name));
     match state.found(key.node, name) {
-        _ if chooses && (is_named || !copies.is_empty() || state.found_on(name).next().is_some()) => {}
+        _ if chooses && (is_meant || state.found_on(name).next().is_some()) => {}
         Some(found) if found.project == key.project.as_str() => {}
         Some(_) => return Err("was not created for this project and is not used by it; use Docker's commands".into()),
         None => return Err(UNKNOWN.into()),
@@ -86,7 +90,7 @@ fn check(state: &State, volume: &Volume, action: VolumeAction) -> Result<(), Str
         Lock | MoveTo(_) if volume.is_path() => "is a host path: stop its services, and copy it with the host's tools",
         Lock if key.slot().is_some() => {
             let name = &volume.docker_name;
-            return Err(format!("has no name: mount it as a named volume with `name: {name}`, which keeps its data"));
+            return Err(format!("is anonymous: mount it as a named volume with `name: {name}`, which keeps its data"));
         }
         MoveTo(_) if volume.locked_until.is_none() => "is not locked, so the copy may be out of date: move it again",
         MoveTo(_) if volume.abandoned && copies.iter().any(|copy| copy.is_live()) => "is an abandoned copy",
@@ -182,7 +186,11 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     }
     let found = state.found(key.node, name);
     let (is_new, labelled) = (empty && found.is_none(), found.is_some_and(|found| found.labelled));
-    update(state, key, |volume| (volume.abandoned, volume.is_new, volume.labelled) = (false, is_new, labelled));
+    let directory_id = found.map_or(0, Found::id_with_files);
+    update(state, key, |volume| {
+        (volume.abandoned, volume.is_primary, volume.is_new) = (false, true, is_new);
+        (volume.labelled, volume.directory_id) = (labelled, directory_id);
+    });
     let which = if empty { "an empty" } else { "the" };
     let message = format!("{which} {} on {} is used from now on", describe(name), state.node_name(key.node));
     state.record(key.title(), "volume-chosen", message);

@@ -18,7 +18,7 @@ pub(super) fn check(state: &State, key: &VolumeKey, action: VolumeAction) -> Res
         Remove if is_locked => "is being copied: wait for that",
         Lock if !is_up => "cannot be reached: its node is lost",
         Lock if volume.removing => "is being removed",
-        Lock if key.slot().is_some() => "has no name: give it one in the Compose file",
+        Lock if key.slot().is_some() => "is anonymous: give it a name in the Compose file",
         MoveTo(_) if !is_locked => "is not locked, so the copy may be out of date: move it again",
         MoveTo(_) if volume.abandoned => "is an abandoned copy",
         MoveTo(node) if node == key.node || !state.is_node_up(node) => "can only move to another node that is up",

@@ -3,6 +3,7 @@
 use proto_model::assignment::Desired;
 use proto_model::cause::Cause;
 use proto_model::id::NodeId;
+use proto_model::inventory::Found;
 use std::sync::Arc;
 
 use crate::model::{Task, Volume, VolumeKey};
@@ -19,11 +20,12 @@ pub(super) fn update(state: &mut State, key: &VolumeKey, change: impl FnOnce(&mu
 pub(super) fn new_record(state: &State, key: VolumeKey, name: &str) -> Volume {
     let found = state.found(key.node, name);
     let (is_new, labelled) = (found.is_none(), found.is_some_and(|found| found.labelled));
-    Volume { is_new, labelled, ..state.new_volume(key, name.to_owned()) }
+    let directory_id = found.map_or(0, Found::id_with_files);
+    Volume { is_new, labelled, directory_id, ..state.new_volume(key, name.to_owned()) }
 }
 
 pub(super) fn abandon(state: &mut State, key: &VolumeKey) {
-    update(state, key, |volume| volume.abandoned = true);
+    update(state, key, |volume| (volume.abandoned, volume.is_primary) = (true, false));
     let message = format!("the copy on {} is kept but not used; see `ctl volume list`", state.node_name(key.node));
     state.record(key.title(), "volume-abandoned", message);
 }

@@ -6,9 +6,10 @@ use proto_model::limits::VOLUME_GRANTS_MAX;
 use std::sync::Arc;
 
 use super::edit::retry_blocked;
+use super::records::follow_manifest;
 use crate::apply::done;
 use crate::model::volume::title;
-use crate::model::{Grantee, VolumeGrants};
+use crate::model::{Grantee, Volume, VolumeGrants, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -68,10 +69,47 @@ pub(super) fn set(state: &mut State, name: &str, grantee: &Grantee, granted: boo
         (Grantee::Writer(container), true) => grants.writers.insert(container.clone()),
         (Grantee::Writer(container), false) => grants.writers.remove(container),
     };
+    let owner = owner(state, name, grantee);
+    if let (Grantee::Project(project), Some(owner), true) = (grantee, &owner, changed && !granted) {
+        return_copies(state, name, project, owner);
+    }
+    grants.owner = owner.filter(|_| !grants.projects.is_empty());
     if grants == VolumeGrants::default() {
         state.volume_grants.remove(name);
     } else {
         state.volume_grants.insert(name.to_owned(), Arc::new(grants));
     }
     changed
+}
+
+/// `None` if no project of the cluster has had the volume yet, as with one of Docker Compose.
+fn owner(state: &State, name: &str, grantee: &Grantee) -> Option<ProjectName> {
+    let is_guest = |project: &ProjectName| {
+        matches!(grantee, Grantee::Project(guest) if guest == project) || state.takes_part_in_sharing(project, name)
+    };
+    let naming = || state.services().find(|s| s.mounts(name) && !is_guest(&s.key.project)).map(|s| &s.key.project);
+    state.recorded_owner(name).or_else(naming).cloned().or_else(|| state.labelled_owner(name))
+}
+
+/// The copies that a project made of a shared volume are the owner's once the sharing ends. One that the owner does not
+/// use is abandoned.
+fn return_copies(state: &mut State, name: &str, from: &ProjectName, owner: &ProjectName) {
+    let copies = Vec::from_iter(state.records_of(name).filter(|v| v.key.project == *from && from != owner).cloned());
+    let has_current = state.records_of(name).any(|volume| volume.key.project == *owner && volume.is_live());
+    for copy in copies {
+        let is_used = state.tasks_using(&copy).any(|task| task.service.project != *from);
+        let abandoned = copy.abandoned || has_current && !is_used;
+        state.remove_volume(&copy.key);
+        if state.record_on(owner, name, copy.key.node).is_none() {
+            let key = VolumeKey::unnamed(owner, name, copy.key.node);
+            state.insert_volume(Volume {
+                key,
+                abandoned,
+                is_primary: copy.is_primary && !abandoned,
+                modified: state.revision,
+                ..(*copy).clone()
+            });
+        }
+    }
+    follow_manifest(state, owner);
 }

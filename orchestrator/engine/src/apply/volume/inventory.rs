@@ -1,7 +1,7 @@
 //! Applies what a node reports of its data. A record that disagrees with the report is announced, and never dropped.
 
 use proto_model::id::NodeId;
-use proto_model::inventory::{Inventory, describe};
+use proto_model::inventory::{Found, Inventory, describe};
 use std::sync::Arc;
 
 use super::edit::{retry_blocked, update};
@@ -23,6 +23,9 @@ pub(in crate::apply) fn report(state: &mut State, node: NodeId, inventory: &Inve
         let found = inventory.found.get(&volume.docker_name);
         if let Some(found) = found.filter(|found| volume.is_new || found.labelled && !volume.labelled) {
             update(state, &volume.key, |volume| (volume.is_new, volume.labelled) = (false, found.labelled));
+        }
+        if let Some(id) = found.map(Found::id_with_files).filter(|id| ![0, volume.directory_id].contains(id)) {
+            update(state, &volume.key, |volume| volume.directory_id = id);
         }
         announce(state, &before, volume);
     }

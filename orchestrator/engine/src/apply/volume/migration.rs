@@ -1,13 +1,12 @@
 //! Takes over the records of State 10, once, when the version is raised. No task changes, and no data is deleted.
 
 use proto_model::id::ProjectName;
-use proto_model::task_state::Phase;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::edit::update;
 use super::grants;
-use super::records::{follow_manifest, note_slot, record_need};
+use super::records::{follow_manifest, note_user, record_need};
 use crate::model::{Grantee, Task, Tie, Volume};
 use crate::state::State;
 
@@ -25,7 +24,7 @@ pub(in crate::apply) fn migrate(state: &mut State) {
 }
 
 fn has_had_container(task: &Task) -> bool {
-    task.was_ready || matches!(task.status.phase, Phase::Starting | Phase::Running | Phase::Exited)
+    task.was_ready || task.has_container()
 }
 
 /// State 10 recorded an external volume on each node that a task was tried on. The inventories will find the real one.
@@ -48,14 +47,16 @@ fn share_what_is_shared(state: &mut State) {
     for (name, projects) in users {
         let mut records: Vec<Arc<Volume>> = state.records_of(&name).cloned().collect();
         records.sort_by_key(|volume| (!volume.is_live(), volume.external, volume.uid.created));
-        let mut owners = BTreeMap::new();
+        let (mut owners, mut guests) = (BTreeMap::new(), BTreeSet::new());
         for volume in &records {
             if *owners.entry(volume.key.node).or_insert(&volume.key.project) != &volume.key.project {
+                guests.extend(volume.is_live().then_some(&volume.key.project));
                 state.remove_volume(&volume.key);
             }
         }
         let is_shared = projects.len() > 1 || owners.values().any(|owner| !projects.contains(*owner));
-        for project in projects.iter().filter(|project| is_shared && owners.values().all(|owner| owner != project)) {
+        let is_guest = |project: &ProjectName| guests.contains(project) || owners.values().all(|own| *own != project);
+        for project in projects.iter().filter(|project| is_shared && is_guest(project)) {
             grants::set(state, &name, &Grantee::Project(project.clone()), true);
         }
     }
@@ -68,7 +69,7 @@ fn record_data(state: &mut State, task: &Task) {
             update(state, &key, |volume| volume.is_new = !has_had_container(task));
         }
         if let Some(service) = state.service(&task.service).filter(|_| task.is_wanted()).cloned() {
-            note_slot(state, &service, task.slot, need, task.node);
+            note_user(state, &service, task.slot, need, task.node);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::by_key;
 use super::edit::{abandon, forget, new_record, reuse, update};
 use crate::model::data::{copies_wanted, name_of};
-use crate::model::{Need, Service, Task, Tie, Volume, VolumeKey};
+use crate::model::{Need, Service, Task, Tie, Volume, VolumeGrants, VolumeKey};
 use crate::placement::location::discovered;
 use crate::state::State;
 
@@ -47,15 +47,19 @@ fn follow_need(state: &mut State, service: &Service, slot: Slot, need: &Need, no
         copies.iter().filter(|copy| copy.key.node != node).for_each(|copy| drop(forget(state, &copy.key)));
     }
     record_need(state, project, need, node);
-    note_slot(state, service, slot, need, node);
+    note_user(state, service, slot, need, node);
 }
 
-/// Remembers which slot has this copy, if the service has one on each of several nodes.
-pub(super) fn note_slot(state: &mut State, service: &Service, slot: Slot, need: &Need, node: NodeId) {
-    let own = state.record_on(&service.key.project, &need.name, node).filter(|v| v.key.project == service.key.project);
-    let is_per_slot = !service.is_global() && service.spec.placement.max_per_node > 0;
-    if let Some(key) = own.filter(|_| is_per_slot && need.writes).map(|volume| volume.key.clone()) {
-        update(state, &key, |volume| volume.last_slot = Some(slot));
+/// Remembers that this is the service's only copy, or which slot has it if the service has one on each of several nodes.
+pub(super) fn note_user(state: &mut State, service: &Service, slot: Slot, need: &Need, node: NodeId) {
+    let record = state.record_on(&service.key.project, &need.name, node).filter(|_| !service.is_global());
+    let Some(copy) = record.cloned() else { return };
+    if service.spec.placement.max_per_node == 0 {
+        if need.tie == Tie::Node && copy.is_live() && !copy.is_primary {
+            update(state, &copy.key, |volume| volume.is_primary = true);
+        }
+    } else if need.writes && copy.key.project == service.key.project {
+        update(state, &copy.key, |volume| volume.last_slot = Some(slot));
     }
 }
 
@@ -84,6 +88,11 @@ pub(super) fn record_need(state: &mut State, project: &ProjectName, need: &Need,
     let external = need.external || declared.any(|(key, v)| v.external && v.name_in_docker(project, key) == need.name);
     drop(declared);
     state.insert_volume(Volume { external, is_new: volume.is_new && !is_known, ..volume });
+    // A volume may have been shared before any project had it.
+    let is_unowned = |grants: &&mut Arc<VolumeGrants>| grants.owner.is_none() && !grants.projects.is_empty();
+    if let Some(grants) = state.volume_grants.get_mut(&need.name).filter(is_unowned).filter(|_| !external) {
+        Arc::make_mut(grants).owner = Some(project.clone());
+    }
     Some(key)
 }
 

@@ -61,7 +61,12 @@ impl DataWorld {
                 let node = one(&mut self.rng, &Vec::from_iter(self.state.nodes().cloned()));
                 self.ask(Command::DrainNode { node: node.info.id, draining: !node.draining }, Some(Trouble::Drained));
             }
-            (7, _) => _ = self.ask(Command::DeleteProject { project, volumes: false }, Some(Trouble::Deleted)),
+            (7, _) => {
+                _ = self.ask(
+                    Command::DeleteProject { project, volumes: false, expected_release: None },
+                    Some(Trouble::Deleted),
+                )
+            }
             (8, _) => self.delete_with_volumes(&project),
             _ => _ = self.ask(lifecycle(LifecycleAction::Restart), None),
         }
@@ -69,8 +74,10 @@ impl DataWorld {
 
     pub(super) fn delete_with_volumes(&mut self, project: &ProjectName) {
         let before = self.state.clone();
-        if self.ask(Command::DeleteProject { project: project.clone(), volumes: true }, Some(Trouble::DeletedWithData))
-        {
+        if self.ask(
+            Command::DeleteProject { project: project.clone(), volumes: true, expected_release: None },
+            Some(Trouble::DeletedWithData),
+        ) {
             self.truth.project_deleted(&before, project);
         }
     }
@@ -105,8 +112,15 @@ impl DataWorld {
     }
 
     fn grant(&mut self, project: ProjectName, name: String) {
-        let command = |grantee| Command::GrantVolume { project, name: name.clone(), grantee, granted: true };
-        if self.rng.chance(700) {
+        let command =
+            |grantee| Command::GrantVolume { project: project.clone(), name: name.clone(), grantee, granted: true };
+        let guest = self.state.grants(&name).and_then(|grants| grants.projects.first().cloned());
+        if let Some(grantee) = guest.map(Grantee::Project).filter(|_| self.rng.chance(500)) {
+            self.ask(
+                Command::GrantVolume { project: project.clone(), name: name.clone(), grantee, granted: false },
+                None,
+            );
+        } else if self.rng.chance(700) {
             let other = one(&mut self.rng, &PROJECTS).parse().expect("a name");
             if self.ask(command(Grantee::Project(other)), Some(Trouble::VolumeShared)) {
                 self.truth.share(&name);

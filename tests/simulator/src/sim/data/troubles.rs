@@ -1,7 +1,6 @@
 //! What happens on hosts without the cluster's doing: old data, lost nodes, prunes, deletions and foreign containers.
 
 use proto::inventory::is_path;
-use proto::task_state::Phase;
 
 use super::docker::{DataCopy, ForeignContainer};
 use super::edits::one;
@@ -73,7 +72,7 @@ impl DataWorld {
     fn misses_container(&self, at: usize) -> bool {
         let Host { id, docker, .. } = &self.hosts[at];
         self.state.tasks_on(*id).filter(|task| task.is_wanted()).any(|task| {
-            let is_created = matches!(task.status.phase, Phase::Starting | Phase::Running | Phase::Exited);
+            let is_created = task.has_container();
             is_created && docker.containers.values().all(|container| container.shown.task != task.id)
         })
     }
