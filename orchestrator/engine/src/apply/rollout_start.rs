@@ -87,10 +87,11 @@ pub(super) fn note_superseded(state: &mut State, present: &Service) {
 }
 
 pub(super) fn note_outcome(state: &mut State, key: &ServiceKey, release: u64, word: &str) {
-    let Some(project) = state.projects.get(&key.project) else { return };
-    let mut project = (**project).clone();
-    if let Some(noted) = project.releases.iter_mut().find(|r| r.number == release) {
-        noted.outcomes.insert(key.service.clone(), word.to_owned());
-        state.projects.insert(key.project.clone(), Arc::new(project));
+    let Some(at) = state.project(&key.project).and_then(|p| p.releases.iter().position(|r| r.number == release)) else {
+        return;
+    };
+    // One command may end the rollouts of all services, and copies the project only for the first.
+    if let Some(project) = state.projects.get_mut(&key.project).map(Arc::make_mut) {
+        project.releases[at].outcomes.insert(key.service.clone(), word.to_owned());
     }
 }
