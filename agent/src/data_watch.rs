@@ -114,6 +114,8 @@ impl Watcher {
                 changed = self.sets.changed() => match changed {
                     Err(_) => return false,
                     Ok(()) if self.sets.borrow().as_deref().map(Request::of).as_ref() != Some(last) => return true,
+                    // A new task may be refused for its path, which the servers must then know to be missing.
+                    Ok(()) if has_paths => due = due.min(earliest),
                     Ok(()) => {}
                 },
                 hint = hints.next() => match hint {

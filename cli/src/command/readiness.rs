@@ -465,6 +465,9 @@ fn failures(task: &v1::Task) -> u32 {
 }
 
 fn crash_words(status: &v1::TaskStatus, words: &str) -> String {
+    if Cause::of(words) == Cause::DataBlocked {
+        return words.to_owned();
+    }
     let how = match (status.oom_killed, status.exit_code) {
         (true, _) => "killed for lack of memory".to_owned(),
         (false, Some(code)) => format!("exited with code {code}"),

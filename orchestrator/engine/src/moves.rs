@@ -6,7 +6,7 @@ use proto_model::id::{NodeId, Slot};
 use proto_model::inventory::describe;
 use proto_model::spec::{OnLost, UpdateOrder};
 
-use crate::model::{Node, Service, Task, Tie, Volume};
+use crate::model::{Need, Node, Service, Task, Tie, Volume};
 use crate::placement::data::DataRefusal;
 use crate::placement::{FreeCapacity, Refusal, filter};
 use crate::reason::Reason;
@@ -86,10 +86,26 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
              --node {host}`"
         ));
     }
+    if let Some(other) =
+        state.record_on(&key.project, &volume.docker_name, to).filter(|v| state.is_closed_to(&key.project, v))
+    {
+        return Err(format!(
+            "{} has a volume of that name, which belongs to project {}",
+            node.info.hostname, other.key.project
+        ));
+    }
     for service in state.services().filter(|service| !service.removing && service.mounts(&volume.docker_name)) {
         let cannot = |why: String| Err(format!("{} could not run on {}: {why}", service.key, node.info.hostname));
         if service.is_global() {
-            return cannot("it is global, and has a volume of its own on each node".to_owned());
+            let why = "it is global, and has a copy of its own on each node";
+            match (volume.is_primary, service.is_stopped()) {
+                (true, true) => continue,
+                (true, false) => return cannot(format!("{why}; run `ctl stop {}` first", service.key)),
+                (false, _) => return cannot(why.to_owned()),
+            }
+        }
+        if let Some((need, there)) = restored_elsewhere(state, service, volume, to).filter(|_| !is_up) {
+            return cannot(format!("it also needs {need}, which is on {}", state.node_name(there)));
         }
         if is_up && (1..=service.spec.replicas).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
             return cannot("it also has an anonymous volume; give that a name in the Compose file".to_owned());
@@ -112,4 +128,15 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
         }
     }
     Ok(())
+}
+
+/// Other data of a service whose only copy is on a third node that is up.
+fn restored_elsewhere(state: &State, service: &Service, volume: &Volume, to: NodeId) -> Option<(Need, NodeId)> {
+    let mut others =
+        state.needs(service).into_iter().filter(|need| need.tie == Tie::Node && need.name != volume.docker_name);
+    others.find_map(|need| {
+        let copies = state.copies(&service.key.project, &need.name);
+        let [only] = Vec::from_iter(copies.into_iter().filter(|copy| copy.is_live()))[..] else { return None };
+        (only.key.node != to && state.is_node_up(only.key.node)).then_some((need, only.key.node))
+    })
 }

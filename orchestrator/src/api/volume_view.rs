@@ -33,6 +33,7 @@ pub(super) fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
         owner: key.project.to_string(),
         services: services.into_iter().collect(),
         kept: state.outlives_deletion(volume),
+        primary: state.is_primary_among_others(volume),
         ..shared_fields(state, key.node, &volume.docker_name)
     }
 }

@@ -23,10 +23,15 @@ impl World {
     /// Raises the format. A lower one begins the world anew, as a cluster of an earlier release.
     pub(super) fn format(&mut self, version: u32) -> Done {
         if version < self.state.version() {
-            *self = World { transcript: std::mem::take(&mut self.transcript), ..World::new(version) };
-            return Ok(());
+            return self.anew(version);
         }
         self.tell_of(Command::RaiseVersion { to: version })
+    }
+
+    /// Goes on with another, empty cluster.
+    pub(super) fn anew(&mut self, version: u32) -> Done {
+        *self = World { transcript: std::mem::take(&mut self.transcript), ..World::new(version) };
+        Ok(())
     }
 
     /// What a node has looked for: `NAME` it has, `NAME-` it lacks.

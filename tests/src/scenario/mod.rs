@@ -159,6 +159,7 @@ impl World {
             }
             ["stranger", name, containers @ ..] => self.strangers(name, containers),
             ["content", digest] => self.content(digest),
+            ["anew"] => self.anew(self.state.version()),
             ["format", version] => self.format(parse(version)?),
             ["inventory", node, names @ ..] => self.inventory(node, names),
             ["volumes"] => self.volumes(),

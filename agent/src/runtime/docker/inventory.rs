@@ -143,10 +143,10 @@ fn look_at(path: &Path) -> Look {
     Look { content: if is_empty { Content::Empty } else { Content::Some }, directory_id: directory_id(&metadata) }
 }
 
-/// The time of birth, since inode numbers are reused and device numbers change at a reboot. Without one, the inode. A
-/// file has no id, because programs replace files whenever they write them.
+/// The time of birth, since inode numbers are reused and device numbers change at a reboot. Without one, the inode. All
+/// files have the same id, because programs replace a file whenever they write it.
 fn directory_id(metadata: &Metadata) -> u64 {
     let born = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let born = born.and_then(|born| u64::try_from(born.as_micros()).ok()).filter(|born| *born != 0);
-    if metadata.is_dir() { born.unwrap_or_else(|| metadata.ino()) } else { 0 }
+    if metadata.is_dir() { born.unwrap_or_else(|| metadata.ino()) } else { 1 }
 }

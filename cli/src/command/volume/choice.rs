@@ -62,7 +62,8 @@ pub(super) fn copies<'a>(snapshot: &'a v1::Snapshot, typed: &str) -> Vec<&'a v1:
     candidates().filter(|v| names.contains(&v.docker_name)).collect()
 }
 
-/// With `prefers_current`, abandoned and unmanaged copies do not make a name ambiguous.
+/// With `prefers_current`, abandoned and unmanaged copies do not make a name ambiguous, nor do the other copies of a
+/// global service, unless they are missing.
 pub(super) async fn choose(
     session: &mut Session,
     choice: &VolumeChoice,
@@ -77,6 +78,12 @@ pub(super) async fn choose(
     let is_current = |v: &&v1::Volume| !matches!(v.state(), Some(VolumeState::Abandoned | VolumeState::Unmanaged));
     if prefers_current && found.iter().any(is_current) {
         found.retain(is_current);
+        let is_meant = |v: &&v1::Volume| v.primary || v.state() == Some(VolumeState::Missing);
+        let is_one_name =
+            found.iter().all(|v| (&v.project, &v.docker_name) == (&found[0].project, &found[0].docker_name));
+        if is_one_name && found.iter().any(|v| v.primary) {
+            found.retain(is_meant);
+        }
     }
     // An anonymous volume that was given a name has two records.
     if found.iter().all(|v| (&v.node, &v.docker_name) == (&found[0].node, &found[0].docker_name)) {
@@ -98,6 +105,18 @@ pub(super) async fn choose(
             .lines(found.into_iter().map(|volume| describe_copy(&snapshot, volume)))
             .hint("write PROJECT/NAME, and name the node with --node")),
     }
+}
+
+/// After one volume of a lost node was restored or abandoned: names the other data that its services have there.
+pub(super) fn say_still_awaited(session: &mut Session, snapshot: &v1::Snapshot, done: &v1::Volume) {
+    let is_left = |v: &&v1::Volume| {
+        v.node == done.node && v.docker_name != done.docker_name && v.state() != Some(VolumeState::Abandoned)
+    };
+    session.terminal.notes(snapshot.volumes.iter().filter(is_left).filter_map(|other| {
+        let service = other.services.iter().find(|service| done.services.contains(service))?;
+        let (title, host) = (title(other), host(snapshot, other));
+        Some(format!("{service} also has {title} on {host}, and waits for it unless it is shared storage; restore or abandon it too"))
+    }));
 }
 
 /// The project that was typed, or else the one that all copies belong to, in the cluster or under Docker Compose.

@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 use tokio_util::io::ReaderStream;
 
-use super::choice::{ChosenVolume, choose, inventory};
+use super::choice::{ChosenVolume, choose, inventory, say_still_awaited};
 use crate::args::{VolumeChoice, VolumeFileArgs, VolumeMoveArgs, VolumeRestoreArgs};
 use crate::client::streams::TaskStream;
 use crate::command::delete::confirm;
@@ -96,6 +96,9 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> 
     }
     session.terminal.line(&format!("{title} is restored{onto} from {}", path.display()))?;
     say_previous(session, &previous);
+    if is_lost(&snapshot, volume) {
+        say_still_awaited(session, &snapshot, volume);
+    }
     until_running(session, goals).await
 }
 
@@ -133,7 +136,8 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
         }
         Ok(())
     };
-    let goals = locked(session, &chosen, &to.id, copy).await?;
+    // A volume that was copied before a failure has replaced the target's content already.
+    let goals = locked(session, &chosen, &to.id, copy).await.inspect_err(|_| say_previous(session, &previous))?;
     for one in &chosen {
         session.terminal.line(&format!("{} has moved to {}; the old copy is kept", one.title, to.hostname))?;
     }

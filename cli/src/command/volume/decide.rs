@@ -6,7 +6,7 @@ use proto::inventory::is_path;
 use proto::states::VolumeState;
 use proto::v1::{self, VolumeAction};
 
-use super::choice::{ChosenVolume, choose, copies, inventory, project_of, split};
+use super::choice::{ChosenVolume, choose, copies, inventory, project_of, say_still_awaited, split};
 use crate::args::{VolumeChoice, VolumeRemoveArgs, VolumeUseArgs};
 use crate::command::delete::confirm;
 use crate::exit::{Exit, Failure};
@@ -30,6 +30,9 @@ pub(super) async fn abandon(session: &mut Session, choice: &VolumeChoice) -> Res
     }
     client.change_volume(&volume, VolumeAction::Abandon, "").await?;
     session.terminal.line(&effect)?;
+    if let Ok(snapshot) = client.snapshot("", 0).await {
+        say_still_awaited(session, &snapshot, &volume);
+    }
     Ok(Exit::Done)
 }
 

@@ -71,6 +71,7 @@ fn spec(original: &ServiceSpec, options: &RunOptions) -> ServiceSpec {
         networks: original.networks.clone(),
         links: original.links.clone(),
         connectivity,
+        shared_storage: original.shared_storage.clone(),
         ..ServiceSpec::default()
     }
 }

@@ -2,8 +2,10 @@
 
 use proto_model::cause::Cause;
 use proto_model::inventory::describe;
+use std::sync::Arc;
 
-use crate::model::Task;
+use crate::model::{Service, Task};
+use crate::slot_set::SlotSet;
 use crate::state::State;
 
 /// What to say beside a task that looks well: its data has a second writer, or is gone.
@@ -47,4 +49,11 @@ pub(super) fn waits_for_node(state: &State, task: &Task) -> String {
          that data",
         describe(&volume.key.name)
     )
+}
+
+/// Whether a task on a lost node was told to stop, and its slot stays empty because some of its data is still there.
+pub(super) fn keeps_slot_empty(state: &State, task: &Task) -> bool {
+    let is_due = |service: &&Arc<Service>| service.is_active() && SlotSet::of(state, service).contains(task.slot);
+    let Some(service) = state.service(&task.service).filter(is_due) else { return false };
+    !state.tasks_in(&task.service, task.slot).any(|task| task.is_wanted()) && state.is_bound(service, task)
 }

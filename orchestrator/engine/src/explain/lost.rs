@@ -20,6 +20,7 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
     }
     let rest = match state.service(&task.service) {
         _ if task.fenced_off => "; it was killed when its lease expired".to_owned(),
+        _ if super::data::keeps_slot_empty(state, task) => "; its data is there".to_owned(),
         _ if !task.is_wanted() => format!("; stops when it returns; {}", removal_hint(&host)),
         Some(service) if state.is_bound(service, task) => "; its data is there".to_owned(),
         Some(service) => held(state, service, task).map(|why| format!("; {why}")).unwrap_or_default(),

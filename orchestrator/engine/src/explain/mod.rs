@@ -31,7 +31,7 @@ mod stopped;
 mod unplaced;
 mod why;
 pub use unplaced::{FilterCount, NoNode};
-pub use why::why;
+pub use why::{last_exit, why};
 
 /// The status of an object in one word, and the reason for it.
 #[derive(Debug, Clone, PartialEq, Eq)]

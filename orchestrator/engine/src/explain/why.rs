@@ -211,7 +211,7 @@ fn describe_earlier_run(state: &State, of: &Task, wall: Wall) -> String {
 }
 
 /// The newest exit or failure event of a task that was started more than once.
-fn last_exit<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
+pub fn last_exit<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
     if of.status.incarnation <= 1 {
         return None;
     }
@@ -246,6 +246,7 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
             "it keeps running; fix the command and apply again".to_owned()
         }
         (TaskState::Unhealthy, _) => of_unhealthy(service, of),
+        (TaskState::Lost, _) if super::data::keeps_slot_empty(state, of) => super::data::waits_for_node(state, of),
         (TaskState::Lost, _) if !of.is_wanted() => "its container is removed when its node returns".to_owned(),
         (TaskState::Lost, _) if service.is_global() => {
             "it waits for its node: a global service's tasks do not move".to_owned()

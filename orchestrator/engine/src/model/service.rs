@@ -70,6 +70,15 @@ impl Service {
         self.spec.container.mounts.iter().any(is_it)
     }
 
+    /// The same for the spec that an unfinished update would go back to.
+    pub fn would_mount_after_rollback(&self, name: &str) -> bool {
+        let from = self.rollout.as_ref().filter(|r| !r.is_done() && r.back.is_none()).and_then(|r| r.from.as_ref());
+        from.is_some_and(|from| {
+            let mut names = from.spec.container.mounts.iter().map(|m| name_of(&self.key.project, m, &from.volumes));
+            names.any(|own| own.as_deref() == Some(name))
+        })
+    }
+
     /// The dependencies whose `depends_on` condition has not been met in this generation.
     pub fn unmet_dependencies(&self) -> impl Iterator<Item = (&ServiceName, &Dependency)> {
         self.spec.depends_on.iter().filter(|(name, _)| !self.gates.contains_key(*name))

@@ -198,6 +198,14 @@ impl DataRules {
             }
             Location::Anywhere => planned,
         };
+        // Replicas that were spread before State 11 have a primary copy each.
+        let is_spread = || state.records_of(&need.name).filter(|copy| copy.is_primary).count() > 1;
+        let nodes = match free_capacity.planned_primary(&need.name).filter(|primary| nodes.contains(primary)) {
+            Some(primary) if self.copies_wanted == 1 && need.tie == Tie::Node && !is_spread() => {
+                &Nodes::from([primary])
+            }
+            _ => nodes,
+        };
         // A service with several copies gets one more only when each that exists has its task.
         let may_add = || {
             let existing = if *location == Location::Anywhere { &none } else { nodes };
@@ -279,8 +287,15 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
     });
     let (one, here) = located.next()?;
     let (other, there) = located.find(|(_, nodes)| nodes.is_disjoint(here))?;
+    let hint = match here.iter().chain(there).all(|node| state.is_node_up(*node)) {
+        true => {
+            "see `ctl volume list`: `ctl volume use` chooses a copy that the other node has, and `ctl volume move` \
+             replaces it"
+        }
+        false => "for the data on the lost node, run `ctl volume restore --to` or `ctl volume abandon`",
+    };
     let (here, there) = (node_names(state, here), node_names(state, there));
-    Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} on {there}; see `ctl volume move`")))
+    Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} on {there}; {hint}")))
 }
 
 fn can_run(service: &Arc<Service>, node: &Node) -> bool {

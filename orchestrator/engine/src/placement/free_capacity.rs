@@ -8,7 +8,7 @@ use proto_model::revision::Time;
 use proto_model::spec::{PortSpec, Reservations};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::data::name_of;
+use crate::model::data::{copies_wanted, name_of};
 use crate::model::{Node, Service, Task, Usage};
 use crate::state::State;
 
@@ -24,6 +24,8 @@ pub struct FreeCapacity {
     planned_of: BTreeMap<ServiceKey, BTreeMap<NodeId, u32>>,
     /// The nodes of the planned tasks that mount a volume or host path, by its name.
     planned_data_nodes: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The same for the first task of a service that has only one copy of it, which makes that copy the primary one.
+    planned_primaries: BTreeMap<String, NodeId>,
     /// Nodes that a plan marks as lost.
     lost: BTreeSet<NodeId>,
 }
@@ -69,6 +71,9 @@ impl FreeCapacity {
         }
         let mounts = service.spec.container.mounts.iter();
         for name in mounts.filter_map(|mount| name_of(&service.key.project, mount, &service.volumes)) {
+            if copies_wanted(&service.spec) == 1 && !service.is_one_off() {
+                self.planned_primaries.entry(name.clone()).or_insert(node);
+            }
             self.planned_data_nodes.entry(name).or_default().insert(node);
         }
     }
@@ -122,6 +127,10 @@ impl FreeCapacity {
     /// The nodes on which a plan places tasks that mount the data of this name, if it places any.
     pub fn planned_data_nodes(&self, name: &str) -> Option<&BTreeSet<NodeId>> {
         self.planned_data_nodes.get(name)
+    }
+
+    pub fn planned_primary(&self, name: &str) -> Option<NodeId> {
+        self.planned_primaries.get(name).copied()
     }
 
     /// Is this host port taken on a node? No address means all addresses.

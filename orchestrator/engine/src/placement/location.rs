@@ -62,7 +62,15 @@ pub fn locate(state: &State, project: &ProjectName, spec: &ServiceSpec, need: &N
         return wherever_it_is(state, spec, need);
     }
     let copies = state.copies(project, &need.name);
-    let live: Vec<&Arc<Volume>> = copies.iter().copied().filter(|copy| copy.is_live()).collect();
+    let mut live: Vec<&Arc<Volume>> = copies.iter().copied().filter(|copy| copy.is_live()).collect();
+    // A project that also mounts a shared volume in a global service has copies of its own, which are not the data.
+    let shares = |project: &ProjectName| state.takes_part_in_sharing(project, &need.name);
+    if copies_wanted(spec) == 1 && shares(project) && !live.iter().any(|copy| copy.is_primary) {
+        let is_primary = |copy: &&Arc<Volume>| copy.is_live() && copy.is_primary && shares(&copy.key.project);
+        live = Some(Vec::from_iter(state.records_of(&need.name).filter(is_primary)))
+            .filter(|all| !all.is_empty())
+            .unwrap_or(live);
+    }
     if !live.is_empty() {
         return among_records(state, project, spec, &live);
     }
@@ -99,26 +107,32 @@ fn among_records(state: &State, project: &ProjectName, spec: &ServiceSpec, live:
     if nodes.len() <= copies_wanted(spec) {
         return Location::Recorded(nodes);
     }
+    let has_slot = |copy: &Volume| copy.last_slot.map(|slot| slot.0 <= spec.replicas);
+    let primary = pinning().filter(|copy| copy.is_primary && has_slot(copy) != Some(false));
+    let primary: Nodes = primary.map(|copy| copy.key.node).collect();
+    if copies_wanted(spec) == 1 && primary.len() == 1 {
+        return Location::Recorded(primary);
+    }
     if is_per_node() {
-        return Location::Recorded(if copies_wanted(spec) == 1 { primary(state, project, live, nodes) } else { nodes });
+        let had_slot = |node: NodeId| live.iter().any(|copy| copy.key.node == node && has_slot(copy) == Some(true));
+        return Location::Recorded(match copies_wanted(spec) {
+            1 => likeliest(state, project, &live[0].docker_name, prefer(nodes, |node| primary.contains(&node))),
+            _ => prefer(nodes, had_slot),
+        });
     }
     let used: Nodes = pinning().filter(|copy| state.is_volume_used(copy)).map(|copy| copy.key.node).collect();
     if !used.is_empty() {
         return Location::Recorded(used);
     }
-    let is_of_slot = |node: NodeId| {
-        live.iter().any(|copy| copy.key.node == node && copy.last_slot.is_none_or(|slot| slot.0 <= spec.replicas))
-    };
+    let is_of_slot = |node: NodeId| live.iter().any(|copy| copy.key.node == node && has_slot(copy) != Some(false));
     let nodes = prefer(prefer(nodes, is_of_slot), |node| is_allowed(state, spec, node));
     // Before State 11, replicas with a host path were spread over the nodes. They go on with a directory on each.
     let is_spread = live[0].is_path() && nodes.len() <= spec.replicas as usize;
     if nodes.len() <= copies_wanted(spec) || is_spread { Location::Recorded(nodes) } else { Location::Ambiguous(nodes) }
 }
 
-/// Of the copies that a service has on several nodes, the one for another service that has only one.
-fn primary(state: &State, project: &ProjectName, live: &[&Arc<Volume>], nodes: Nodes) -> Nodes {
-    let name = &live[0].docker_name;
-    let nodes = prefer(nodes, |node| live.iter().any(|copy| copy.key.node == node && copy.is_primary));
+/// Of the copies that a service has on several nodes, those on which another service that has only one may begin.
+fn likeliest(state: &State, project: &ProjectName, name: &str, nodes: Nodes) -> Nodes {
     let nodes = prefer(nodes, |node| is_of_compose(state, project, name, node));
     prefer(nodes, |node| state.found(node, name).is_some_and(|found| !found.is_empty))
 }

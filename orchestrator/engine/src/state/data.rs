@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::State;
 use super::versions::INVENTORIES;
-use crate::model::data::{self, name_of};
+use crate::model::data;
 use crate::model::{Need, Node, Service, Task, Tie, Volume, VolumeGrants, VolumeKey};
 
 impl State {
@@ -71,6 +71,15 @@ impl State {
             .min_by_key(|volume| (volume.key.project != *project, volume.key.slot().is_some()))
     }
 
+    /// Whether there are other current copies, and a service that has only one keeps to this one.
+    pub fn is_primary_among_others(&self, volume: &Volume) -> bool {
+        let name = &volume.docker_name;
+        let has_one_copy = |s: &Arc<Service>| data::copies_wanted(&s.spec) == 1 && !s.is_one_off() && s.mounts(name);
+        volume.is_primary
+            && self.records_of(name).any(|other| other.is_live() && other.key.node != volume.key.node)
+            && self.services_of(&volume.key.project).any(has_one_copy)
+    }
+
     /// Whether the node has had this copy, and reports that it is gone or was created again by something else.
     pub fn is_missing(&self, volume: &Volume) -> bool {
         let Some(inventory) = self.inventory(volume.key.node).filter(|_| !volume.is_new) else { return false };
@@ -121,11 +130,6 @@ impl State {
     /// A service, of any project, whose manifest mounts this copy's data, or will again if its update is rolled back.
     pub fn service_naming(&self, volume: &Volume) -> Option<&Arc<Service>> {
         let name = &volume.docker_name;
-        let rolls_back_to = |service: &Service| {
-            let from = service.rollout.as_ref().filter(|r| !r.is_done() && r.back.is_none())?.from.as_ref()?;
-            let mut names = from.spec.container.mounts.iter().map(|m| name_of(&service.key.project, m, &from.volumes));
-            names.find(|own| own.as_ref() == Some(name))
-        };
         let keeps_slot = |service: &Service| {
             volume.key.slot().is_some_and(|(key, slot, path)| {
                 let is_filled = service.is_global() || slot.0 <= service.spec.replicas;
@@ -134,7 +138,7 @@ impl State {
         };
         self.services()
             .filter(|s| !s.removing && (!volume.is_path() || s.key.project == volume.key.project))
-            .find(|service| service.mounts(name) || rolls_back_to(service).is_some() || keeps_slot(service))
+            .find(|service| service.mounts(name) || service.would_mount_after_rollback(name) || keeps_slot(service))
     }
 
     /// Whether `ctl delete project --volumes` leaves this copy alone, whoever uses it.

@@ -140,10 +140,13 @@ impl State {
         let Some(service) = self.service(&task.service).filter(|_| self.has_inventories()) else { return true };
         let ties = |needs: Vec<Need>| needs.iter().any(|need| need.name == volume.docker_name && need.tie == Tie::Node);
         let keeps_data = volume.key.slot().is_some() || ties(self.needs_of_task(task));
-        match copies_wanted(&service.spec) {
-            1 => keeps_data || self.services_of(&task.service.project).any(|other| ties(self.needs(other))),
-            _ => keeps_data && volume.key.project == task.service.project,
+        let project = &task.service.project;
+        if copies_wanted(&service.spec) == 1 {
+            let mut partners = self.services_of(project).filter(|s| !s.removing && copies_wanted(&s.spec) == 1);
+            return keeps_data || partners.any(|partner| ties(self.needs(partner)));
         }
+        let is_meant = || self.copies(project, &volume.docker_name).iter().any(|copy| copy.key == volume.key);
+        keeps_data && volume.key.project == *project && (volume.key.slot().is_some() || is_meant())
     }
 
     /// Why the service must be updated stop-first, including because of volumes that its image declares.

@@ -135,8 +135,10 @@ impl Reader {
             if is_lost || task.status.phase == Phase::Failed {
                 self.tell(&explained.reason, true);
             } else if never_started && self.last_problem.is_empty() {
-                let cause = task.setback.as_ref().map_or(explained.reason.as_str(), |setback| setback.cause.as_str());
-                self.tell(cause, true);
+                // The first failures to start are only events.
+                let event = || explain::last_exit(&state, task).map(|event| &event.message);
+                let cause = task.setback.as_ref().map(|setback| &setback.cause).or_else(event);
+                self.tell(cause.unwrap_or(&explained.reason), true);
             }
             if !is_lost && !task.status.container_id.is_empty() {
                 return Some(task.clone());

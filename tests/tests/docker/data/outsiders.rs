@@ -52,14 +52,22 @@ fn a_deleted_volume_is_not_made_anew(host: &Host) {
 fn a_disk_that_is_not_mounted_is_waited_for(host: &Host) {
     host.ok("mkdir disk; echo mounted >disk/row");
     let mount = format!("{}/disk:/data", host.engine.beside().display());
-    host.apply(&project("disk", &[mounting("db", &[&mount], "")]));
+    let manifest = project("disk", &[mounting("db", &[&mount], "")]);
+    host.apply(&manifest);
     host.ok("ctl stop disk/db; mv disk unmounted; mkdir disk");
     host.refuses("ctl start disk/db", "is not the directory that had the data");
+    host.ok("ctl delete project disk --yes");
+    let refused = host.submit("apply", &manifest).expect(1).err;
+    assert!(refused.contains("is not the directory that had the data"), "{refused}");
     assert_eq!(row(host, "disk-db-1"), None);
     host.ok("ctl stop disk/db; rmdir disk; mv unmounted disk; ctl start disk/db");
     assert_eq!(row(host, "disk-db-1").as_deref(), Some("mounted"));
     // A directory that was only emptied is the same one.
     host.ok("rm disk/row; ctl restart disk/db");
+    host.ok("ctl stop disk/db; mv disk deleted; mkdir disk");
+    host.refuses("ctl start disk/db", "--empty");
+    host.ok(&format!("ctl volume use disk:{}/disk --empty --yes", host.engine.beside().display()));
+    eventually("it runs without data", || row(host, "disk-db-1").as_deref() == Some(""));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use proto_model::spec::ProjectSpec;
 use super::super::{plan, release};
 use super::{service, take_statuses};
 use crate::adoption;
+use crate::model::data::copies_wanted;
 use crate::model::{FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
 use crate::state::State;
 
@@ -115,9 +116,12 @@ fn adopt_idle_volumes(state: &mut State, found: &OrdMap<VolumeKey, String>, list
         let live = known.volumes_named(&key.project, &key.name).filter(|copy| !copy.abandoned);
         let (gone, present): (Vec<_>, Vec<_>) = live.partition(|copy| is_gone(copy));
         for copy in gone {
-            state.insert_volume(Volume { abandoned: true, ..(**copy).clone() });
+            state.insert_volume(Volume { abandoned: true, is_primary: false, ..(**copy).clone() });
         }
         let abandoned = present.iter().any(|copy| !known.has_inventories() || known.is_volume_used(copy));
+        for copy in present.into_iter().filter(|copy| copy.is_primary && !abandoned) {
+            state.insert_volume(Volume { is_primary: false, ..(**copy).clone() });
+        }
         state.insert_volume(Volume { abandoned, ..state.new_volume(key.clone(), docker_name.clone()) });
     }
 }
@@ -129,13 +133,17 @@ fn follow_volumes(state: &mut State, key: &ServiceKey) {
     let is_current = |task: &&Arc<Task>| {
         now.tasks_in(&task.service, task.slot).filter(|t| t.is_wanted()).last().is_some_and(|last| last.id == task.id)
     };
+    let is_single = |service: &Arc<Service>| copies_wanted(&service.spec) == 1 && !service.is_one_off();
+    let has_one_copy = now.has_inventories() && now.service(key).is_some_and(is_single);
     let used = now.tasks_of(key).filter(is_current).flat_map(|task| now.tying_volumes(task));
     for copy in used.flat_map(|volume| now.volumes_named(&key.project, &volume.key.name)) {
         let mut in_use = now.tasks_on(copy.key.node).filter(is_current).flat_map(|task| now.tying_volumes(task));
         let is_unused = in_use.all(|volume| volume.key != copy.key);
+        let is_here = now.tasks_of(key).filter(is_current).any(|task| task.node == copy.key.node);
         if let Some(volume) = state.volumes.get_mut(&copy.key).map(Arc::make_mut) {
             // A node that comes late does not undo what an operator has decided meanwhile.
             volume.abandoned = is_unused || volume.abandoned && !now.is_paused();
+            volume.is_primary = !volume.abandoned && if has_one_copy { is_here } else { volume.is_primary };
         }
     }
 }

@@ -79,7 +79,7 @@ fn check(state: &State, volume: &Volume, action: VolumeAction) -> Result<(), Str
     use VolumeAction::{Abandon, ForceRemove, Lock, MoveTo, Remove, Unlock, Use, UseEmpty};
     let key = &volume.key;
     let copies = state.copies(&key.project, &volume.docker_name);
-    let is_leaving = |node| state.record_on(&key.project, &volume.docker_name, node).is_some_and(|v| v.removing);
+    let copy_on = |node| state.record_on(&key.project, &volume.docker_name, node);
     Err(match action {
         Remove | ForceRemove => return check_removal(state, volume, action == ForceRemove),
         Unlock => return Ok(()),
@@ -95,7 +95,12 @@ fn check(state: &State, volume: &Volume, action: VolumeAction) -> Result<(), Str
         MoveTo(_) if volume.locked_until.is_none() => "is not locked, so the copy may be out of date: move it again",
         MoveTo(_) if volume.abandoned && copies.iter().any(|copy| copy.is_live()) => "is an abandoned copy",
         MoveTo(node) if node == key.node || !state.is_node_up(node) => "can only move to another node that is up",
-        MoveTo(node) if is_leaving(node) => "cannot move to a node whose copy is being removed",
+        MoveTo(node) if copy_on(node).is_some_and(|v| v.removing) => {
+            "cannot move to a node whose copy is being removed"
+        }
+        MoveTo(node) if copy_on(node).is_some_and(|v| state.is_closed_to(&key.project, v)) => {
+            "cannot move to a node where another project has a volume of that name"
+        }
         Abandon | Lock | MoveTo(_) => return Ok(()),
     }
     .to_owned())
@@ -201,7 +206,14 @@ fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
     update(state, key, |volume| volume.locked_until = None);
     let source = (*state.volumes[key]).clone();
     let earlier = state.record_on(&key.project, &source.docker_name, node).filter(|_| state.has_inventories());
-    let target = earlier.map_or_else(|| VolumeKey { node, ..key.clone() }, |volume| volume.key.clone());
+    let earlier = earlier.map(|volume| volume.key.clone());
+    // A guest's copy that is overwritten leaves no record, or the guest could delete the owner's data.
+    let stays =
+        |k: &VolumeKey| k.project == key.project || state.recorded_owner(&source.docker_name) == Some(&k.project);
+    let target = earlier.clone().filter(stays).unwrap_or_else(|| VolumeKey { node, ..key.clone() });
+    if let Some(earlier) = earlier {
+        state.remove_volume(&earlier);
+    }
     state.insert_volume(Volume { key: target, abandoned: false, is_new: false, labelled: false, ..source });
     state.record(key.title(), "volume-moved", format!("to {}", state.node_name(node)));
     abandon(state, key);

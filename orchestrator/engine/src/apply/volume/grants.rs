@@ -52,12 +52,31 @@ fn check(state: &State, name: &str, grantee: &Grantee, granted: bool) -> Result<
         _ if granted && count >= VOLUME_GRANTS_MAX => {
             Err(format!("has {count} projects and writers, the most allowed"))
         }
-        Grantee::Project(other) if !granted => match state.services_of(other).find(|service| service.mounts(name)) {
-            Some(service) => Err(format!("is still mounted by {}; change or delete that service first", service.key)),
-            None => Ok(()),
-        },
+        Grantee::Project(_) if granted && has_several_owners(state, name) => {
+            Err("is the name of several projects' volumes on different nodes, so it cannot be shared".into())
+        }
+        Grantee::Project(other) if !granted => check_revocation(state, name, other),
         _ => Ok(()),
     }
+}
+
+/// That was possible before `INVENTORIES`.
+fn has_several_owners(state: &State, name: &str) -> bool {
+    let is_guest = |project: &ProjectName| state.grants(name).is_some_and(|grants| grants.projects.contains(project));
+    let mut projects = state.records_of(name).filter(|volume| !volume.external).map(|volume| &volume.key.project);
+    projects.any(|project| !is_guest(project) && state.recorded_owner(name) != Some(project))
+}
+
+fn check_revocation(state: &State, name: &str, guest: &ProjectName) -> Result<(), String> {
+    for service in state.services_of(guest) {
+        if service.mounts(name) {
+            return Err(format!("is still mounted by {}; change or delete that service first", service.key));
+        }
+        if service.would_mount_after_rollback(name) {
+            return Err(format!("is mounted again if the update of {} fails; wait for its end", service.key));
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether that is a change.

@@ -52,13 +52,12 @@ fn follow_need(state: &mut State, service: &Service, slot: Slot, need: &Need, no
 
 /// Remembers that this is the service's only copy, or which slot has it if the service has one on each of several nodes.
 pub(super) fn note_user(state: &mut State, service: &Service, slot: Slot, need: &Need, node: NodeId) {
-    let record = state.record_on(&service.key.project, &need.name, node).filter(|_| !service.is_global());
-    let Some(copy) = record.cloned() else { return };
-    if service.spec.placement.max_per_node == 0 {
-        if need.tie == Tie::Node && copy.is_live() && !copy.is_primary {
-            update(state, &copy.key, |volume| volume.is_primary = true);
-        }
-    } else if need.writes && copy.key.project == service.key.project {
+    let record = state.record_on(&service.key.project, &need.name, node);
+    let Some(copy) = record.filter(|_| !service.is_global() && !service.is_one_off()).cloned() else { return };
+    if copies_wanted(&service.spec) == 1 && need.tie == Tie::Node && copy.is_live() && !copy.is_primary {
+        update(state, &copy.key, |volume| volume.is_primary = true);
+    }
+    if service.spec.placement.max_per_node > 0 && need.writes && copy.key.project == service.key.project {
         update(state, &copy.key, |volume| volume.last_slot = Some(slot));
     }
 }
@@ -73,6 +72,7 @@ fn follow_copy(state: &mut State, service: &Service, copy: &Volume, node: NodeId
 
 /// Returns the key of the new record, if one was needed. A host path has a record only if it holds data.
 pub(super) fn record_need(state: &mut State, project: &ProjectName, need: &Need, node: NodeId) -> Option<VolumeKey> {
+    claim_for_owner(state, project, &need.name, node);
     let is_recorded = state.record_on(project, &need.name, node).is_some_and(|volume| volume.key.slot().is_none());
     if is_recorded || need.is_path() && need.tie != Tie::Node {
         return None;
@@ -94,6 +94,18 @@ pub(super) fn record_need(state: &mut State, project: &ProjectName, need: &Need,
         Arc::make_mut(grants).owner = Some(project.clone());
     }
     Some(key)
+}
+
+/// A copy of a shared volume that its owner uses is the owner's, whoever made it, so that no guest can give it up.
+fn claim_for_owner(state: &mut State, project: &ProjectName, name: &str, node: NodeId) {
+    let is_owner = state.grants(name).is_some_and(|grants| grants.owner.as_ref() == Some(project));
+    let is_guests = |copy: &&Arc<Volume>| is_owner && copy.key.project != *project && copy.key.slot().is_none();
+    if let Some(copy) = state.record_on(project, name, node).filter(is_guests).cloned() {
+        state.remove_volume(&copy.key);
+        let key = VolumeKey::unnamed(project, name, node);
+        state.insert_volume(Volume { key, modified: state.revision, ..(*copy).clone() });
+        follow_manifest(state, project);
+    }
 }
 
 /// Records the data of a task that a restored cluster has found on a node.
@@ -153,7 +165,8 @@ pub(in crate::apply) fn before_new_services(state: &mut State, spec: &ProjectSpe
 }
 
 /// Data that no service names any more was the operator's to delete, as after `docker compose down`. If it is named
-/// again and is gone, it is created again, with a notice.
+/// again and is gone, it is created again, with a notice. A host path that had files is waited for instead, because its
+/// disk may only be unmounted.
 fn release_leftovers(state: &mut State, spec: &ProjectSpec) -> Vec<String> {
     let mounts = spec.services.values().flat_map(|service| &service.container.mounts);
     let names: BTreeSet<String> = mounts.filter_map(|mount| name_of(&spec.name, mount, &spec.volumes)).collect();
@@ -162,7 +175,8 @@ fn release_leftovers(state: &mut State, spec: &ProjectSpec) -> Vec<String> {
         None => names.contains(&volume.docker_name),
     };
     let leftovers = state.volumes_in(&spec.name).filter(|v| is_named_again(v) && (v.is_path() || state.is_missing(v)));
-    let leftovers = leftovers.filter(|v| !v.removing && !state.is_volume_used(v) && state.service_naming(v).is_none());
+    let leftovers = leftovers.filter(|v| !v.removing && v.directory_id == 0);
+    let leftovers = leftovers.filter(|v| !state.is_volume_used(v) && state.service_naming(v).is_none());
     let mut notices = Vec::new();
     for volume in leftovers.cloned().collect::<Vec<_>>() {
         if !state.is_missing(&volume) {
