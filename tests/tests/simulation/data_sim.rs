@@ -21,6 +21,8 @@ fn seeds_that_failed_once_do_not_fail_again() {
     all_keep::<DataWorld>(&[2228]);
     // A shared volume was abandoned, and the other project had made its next copy.
     all_keep::<DataWorld>(&[3484]);
+    // A volume was shared before any project had it, and the guest's task started first.
+    all_keep::<DataWorld>(&[3872]);
 }
 
 #[test]

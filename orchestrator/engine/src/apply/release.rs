@@ -115,6 +115,7 @@ pub(super) fn put_services(
     release: u64,
     restarted: &[ServiceName],
 ) -> Vec<(ServiceName, ServiceChange)> {
+    super::volume::forget_stale_primaries(state, spec);
     let mut changes = BTreeMap::new();
     for (name, wanted) in in_order(spec) {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };

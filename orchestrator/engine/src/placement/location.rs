@@ -108,16 +108,18 @@ fn among_records(state: &State, project: &ProjectName, spec: &ServiceSpec, live:
         return Location::Recorded(nodes);
     }
     let has_slot = |copy: &Volume| copy.last_slot.map(|slot| slot.0 <= spec.replicas);
-    let primary = pinning().filter(|copy| copy.is_primary && has_slot(copy) != Some(false));
-    let primary: Nodes = primary.map(|copy| copy.key.node).collect();
+    let primary: Nodes = pinning().filter(|copy| copy.is_primary).map(|copy| copy.key.node).collect();
     if copies_wanted(spec) == 1 && primary.len() == 1 {
         return Location::Recorded(primary);
     }
     if is_per_node() {
-        let had_slot = |node: NodeId| live.iter().any(|copy| copy.key.node == node && has_slot(copy) == Some(true));
+        let has_slots = spec.placement.max_per_node > 0;
+        let had_slot = |node: NodeId| has_slots && live.iter().any(|c| c.key.node == node && has_slot(c) == Some(true));
+        let is_primary = |node: NodeId| primary.contains(&node);
         return Location::Recorded(match copies_wanted(spec) {
-            1 => likeliest(state, project, &live[0].docker_name, prefer(nodes, |node| primary.contains(&node))),
-            _ => prefer(nodes, had_slot),
+            1 => likeliest(state, project, &live[0].docker_name, prefer(prefer(nodes, is_primary), had_slot)),
+            _ if nodes.iter().any(|node| had_slot(*node)) => prefer(nodes, had_slot),
+            _ => prefer(nodes, is_primary),
         });
     }
     let used: Nodes = pinning().filter(|copy| state.is_volume_used(copy)).map(|copy| copy.key.node).collect();

@@ -19,5 +19,6 @@ pub(super) use grants::grant;
 pub(super) use inventory::{keep_refused, report as report_inventory};
 pub(super) use migration::migrate;
 pub(super) use records::{
-    before_new_services, follow_manifest, follow_task, forget_paths, record_adopted, retry_removals,
+    before_new_services, follow_manifest, follow_task, forget_paths, forget_stale_primaries, record_adopted,
+    retry_removals,
 };

@@ -88,12 +88,22 @@ pub(super) fn record_need(state: &mut State, project: &ProjectName, need: &Need,
     let external = need.external || declared.any(|(key, v)| v.external && v.name_in_docker(project, key) == need.name);
     drop(declared);
     state.insert_volume(Volume { external, is_new: volume.is_new && !is_known, ..volume });
-    // A volume may have been shared before any project had it.
-    let is_unowned = |grants: &&mut Arc<VolumeGrants>| grants.owner.is_none() && !grants.projects.is_empty();
-    if let Some(grants) = state.volume_grants.get_mut(&need.name).filter(is_unowned).filter(|_| !external) {
-        Arc::make_mut(grants).owner = Some(project.clone());
+    if !external {
+        settle_owner(state, project, &need.name);
     }
     Some(key)
+}
+
+/// A volume may have been shared before any project had it. It belongs to the project that mounts it without having
+/// needed that, or else to the first that uses it.
+fn settle_owner(state: &mut State, first_user: &ProjectName, name: &str) {
+    let Some(grants) = state.grants(name).filter(|grants| grants.owner.is_none() && !grants.projects.is_empty()) else {
+        return;
+    };
+    let unshared = state.services().find(|s| s.mounts(name) && !grants.projects.contains(&s.key.project));
+    let owner = unshared.map_or(first_user, |service| &service.key.project).clone();
+    let grants = VolumeGrants { owner: Some(owner), ..grants.clone() };
+    state.volume_grants.insert(name.to_owned(), Arc::new(grants));
 }
 
 /// A copy of a shared volume that its owner uses is the owner's, whoever made it, so that no guest can give it up.
@@ -162,6 +172,23 @@ pub(in crate::apply) fn before_new_services(state: &mut State, spec: &ProjectSpe
         adopt_anonymous_volumes(state, spec);
     }
     notices
+}
+
+/// A service that goes from several copies to one keeps the copy that it uses. A mark from before it had several, or
+/// from a service that is gone, must not decide.
+pub(in crate::apply) fn forget_stale_primaries(state: &mut State, spec: &ProjectSpec) {
+    let services = || state.services_of(&spec.name).filter(|s| !s.removing && !s.is_one_off());
+    let has_several = |service: &Arc<Service>| copies_wanted(&service.spec) > 1;
+    let gets_one = |s: &Arc<Service>| spec.services.get(&s.key.service).is_some_and(|new| copies_wanted(new) == 1);
+    let shrinking = Vec::from_iter(services().filter(|service| has_several(service) && gets_one(service)));
+    let is_stale = |volume: &&Arc<Volume>| {
+        let name = &volume.docker_name;
+        shrinking.iter().any(|s| s.mounts(name)) && services().filter(|s| s.mounts(name)).all(has_several)
+    };
+    let stale = state.volumes_in(&spec.name).filter(|volume| volume.is_primary).filter(is_stale);
+    for key in Vec::from_iter(stale.map(|volume| volume.key.clone())) {
+        update(state, &key, |volume| volume.is_primary = false);
+    }
 }
 
 /// Data that no service names any more was the operator's to delete, as after `docker compose down`. If it is named
