@@ -13,7 +13,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use super::data::name_of;
+use super::data::{copies_wanted, name_of};
 use super::{Lifecycle, Rollout, Task, is_default};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +77,12 @@ impl Service {
             let mut names = from.spec.container.mounts.iter().map(|m| name_of(&self.key.project, m, &from.volumes));
             names.any(|own| own.as_deref() == Some(name))
         })
+    }
+
+    /// Whether all its tasks use one copy of their data, which makes that the primary copy. A one-off task only borrows
+    /// the copy of the service that it was made from.
+    pub fn uses_primary_copy(&self) -> bool {
+        copies_wanted(&self.spec) == 1 && !self.is_one_off()
     }
 
     /// The dependencies whose `depends_on` condition has not been met in this generation.

@@ -8,7 +8,7 @@ use proto_model::revision::Time;
 use proto_model::spec::{PortSpec, Reservations};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::data::{copies_wanted, name_of};
+use crate::model::data::name_of;
 use crate::model::{Node, Service, Task, Usage};
 use crate::state::State;
 
@@ -71,7 +71,7 @@ impl FreeCapacity {
         }
         let mounts = service.spec.container.mounts.iter();
         for name in mounts.filter_map(|mount| name_of(&service.key.project, mount, &service.volumes)) {
-            if copies_wanted(&service.spec) == 1 && !service.is_one_off() {
+            if service.uses_primary_copy() {
                 self.planned_primaries.entry(name.clone()).or_insert(node);
             }
             self.planned_data_nodes.entry(name).or_default().insert(node);

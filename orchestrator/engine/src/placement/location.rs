@@ -67,9 +67,10 @@ pub fn locate(state: &State, project: &ProjectName, spec: &ServiceSpec, need: &N
     let shares = |project: &ProjectName| state.takes_part_in_sharing(project, &need.name);
     if copies_wanted(spec) == 1 && shares(project) && !live.iter().any(|copy| copy.is_primary) {
         let is_primary = |copy: &&Arc<Volume>| copy.is_live() && copy.is_primary && shares(&copy.key.project);
-        live = Some(Vec::from_iter(state.records_of(&need.name).filter(is_primary)))
-            .filter(|all| !all.is_empty())
-            .unwrap_or(live);
+        let primaries = Vec::from_iter(state.records_of(&need.name).filter(is_primary));
+        if !primaries.is_empty() {
+            live = primaries;
+        }
     }
     if !live.is_empty() {
         return among_records(state, project, spec, &live);

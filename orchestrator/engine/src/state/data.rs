@@ -74,10 +74,9 @@ impl State {
     /// Whether there are other current copies, and a service that has only one keeps to this one.
     pub fn is_primary_among_others(&self, volume: &Volume) -> bool {
         let name = &volume.docker_name;
-        let has_one_copy = |s: &Arc<Service>| data::copies_wanted(&s.spec) == 1 && !s.is_one_off() && s.mounts(name);
         volume.is_primary
             && self.records_of(name).any(|other| other.is_live() && other.key.node != volume.key.node)
-            && self.services_of(&volume.key.project).any(has_one_copy)
+            && self.services_of(&volume.key.project).any(|s| s.uses_primary_copy() && s.mounts(name))
     }
 
     /// Whether the node has had this copy, and reports that it is gone or was created again by something else.

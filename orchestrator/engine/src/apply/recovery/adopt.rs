@@ -12,7 +12,6 @@ use proto_model::spec::ProjectSpec;
 use super::super::{plan, release};
 use super::{service, take_statuses};
 use crate::adoption;
-use crate::model::data::copies_wanted;
 use crate::model::{FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
 use crate::state::State;
 
@@ -133,8 +132,7 @@ fn follow_volumes(state: &mut State, key: &ServiceKey) {
     let is_current = |task: &&Arc<Task>| {
         now.tasks_in(&task.service, task.slot).filter(|t| t.is_wanted()).last().is_some_and(|last| last.id == task.id)
     };
-    let is_single = |service: &Arc<Service>| copies_wanted(&service.spec) == 1 && !service.is_one_off();
-    let has_one_copy = now.has_inventories() && now.service(key).is_some_and(is_single);
+    let has_one_copy = now.has_inventories() && now.service(key).is_some_and(|service| service.uses_primary_copy());
     let used = now.tasks_of(key).filter(is_current).flat_map(|task| now.tying_volumes(task));
     for copy in used.flat_map(|volume| now.volumes_named(&key.project, &volume.key.name)) {
         let mut in_use = now.tasks_on(copy.key.node).filter(is_current).flat_map(|task| now.tying_volumes(task));

@@ -54,7 +54,7 @@ fn follow_need(state: &mut State, service: &Service, slot: Slot, need: &Need, no
 pub(super) fn note_user(state: &mut State, service: &Service, slot: Slot, need: &Need, node: NodeId) {
     let record = state.record_on(&service.key.project, &need.name, node);
     let Some(copy) = record.filter(|_| !service.is_global() && !service.is_one_off()).cloned() else { return };
-    if copies_wanted(&service.spec) == 1 && need.tie == Tie::Node && copy.is_live() && !copy.is_primary {
+    if service.uses_primary_copy() && need.tie == Tie::Node && copy.is_live() && !copy.is_primary {
         update(state, &copy.key, |volume| volume.is_primary = true);
     }
     if service.spec.placement.max_per_node > 0 && need.writes && copy.key.project == service.key.project {
