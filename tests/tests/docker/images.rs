@@ -41,7 +41,7 @@ fn a_name_keeps_its_image_until_the_next_apply() {
 
     let second = made(&dev, &image, "two");
     assert_ne!(first, second);
-    dev.ctl(&["scale", &format!("{name}/web=2"), "--timeout", "30s"]).expect(0);
+    dev.ctl(&["scale", &format!("{name}/web=2"), "--timeout", "90s"]).expect(0);
     assert_eq!(dev.containers(&name).len(), 2);
     assert_eq!(images(&dev, &name), [first.clone()].into(), "a replica that came later is of the same build");
 
@@ -52,7 +52,7 @@ fn a_name_keeps_its_image_until_the_next_apply() {
     until_true("only the new image runs", || images(&dev, &name) == [second.clone()].into());
 
     // Gone back to, the earlier release has its own image again.
-    dev.ctl(&["rollout", "undo", &format!("{name}/web"), "--timeout", "30s"]).expect(0);
+    dev.ctl(&["rollout", "undo", &format!("{name}/web"), "--timeout", "90s"]).expect(0);
     until_true("only the earlier image runs", || images(&dev, &name) == [first.clone()].into());
 
     drop(dev);

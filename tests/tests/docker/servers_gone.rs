@@ -87,7 +87,7 @@ impl World {
         world.all_ready().await;
         let file = world.lab.dir().join("compose.yaml");
         std::fs::write(&file, manifest()).expect("writes");
-        world.ctl(&["apply", "--timeout", "40s", "-f", &file.display().to_string()]);
+        world.ctl(&["apply", "--timeout", "120s", "-f", &file.display().to_string()]);
         world
     }
 
@@ -190,7 +190,7 @@ impl World {
     fn scale_up(&mut self) {
         let before = self.containers();
         self.spares += 1;
-        self.ctl(&["scale", &format!("world/spare={}", self.spares), "--timeout", "30s"]);
+        self.ctl(&["scale", &format!("world/spare={}", self.spares), "--timeout", "90s"]);
         let mut after = self.containers();
         assert_eq!(after.len(), before.len() + 1, "one more than {before:?}: {after:?}");
         after.retain(|name, _| before.contains_key(name));

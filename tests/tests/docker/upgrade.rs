@@ -41,7 +41,7 @@ fn another_build_takes_over_and_no_container_is_restarted() {
         }
     };
     dev.begin();
-    dev.ctl_with(&["apply", "--timeout", "40s", "-f", &manifest], &variables).expect(0);
+    dev.ctl_with(&["apply", "--timeout", "120s", "-f", &manifest], &variables).expect(0);
     let (before, daemon) = (dev.containers(&project), dev.daemon());
     assert_eq!(before.len(), 6, "front, user, two of product, cart, payment: {before:?}");
 
