@@ -14,12 +14,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/tasks.proto",
         "wherry/v1/history.proto",
         "wherry/v1/services.proto",
+        "wherry/v1/projects.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("wherry_v1.bin"), descriptors.encode_to_vec())?;
-    // `src/unshown.rs` says what is shown of those that carry keys.
-    let unshown = ["wherry.v1.EnrolResponse", "wherry.v1.FetchSealingKeyResponse"];
+    // `src/redacted.rs` says what is shown of those that carry keys.
+    let unshown = [
+        "wherry.v1.EnrolResponse",
+        "wherry.v1.FetchSealingKeyResponse",
+        "wherry.v1.Login",
+        "wherry.v1.PutSecretRequest",
+    ];
     tonic_prost_build::configure()
         .btree_map(".")
         .bytes(".wherry.v1.StreamInput")

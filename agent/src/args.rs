@@ -49,9 +49,13 @@ pub struct Args {
     pub labels: Vec<(String, String)>,
     /// What containers on this node may ask for, separated by commas: privileged, devices, capabilities, net-raw,
     /// security-opt, host-paths, engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup,
-    /// host-network; by default nothing
-    #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',')]
+    /// host-network, build, host-logins; or cluster, for whatever the cluster's admin grants to a project; by default
+    /// nothing
+    #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',', value_parser = Permission::of_node)]
     pub allow: Vec<Permission>,
+    /// What they never get on this node, even if it is granted
+    #[arg(long, value_name = "WORDS", env = "WHERRY_DENY", value_delimiter = ',', value_parser = Permission::of_denial)]
+    pub deny: Vec<Permission>,
     /// The name of this node [default: the host's name, with a suffix if that is taken]
     #[arg(long, value_name = "NAME", value_parser = proto::node::node_name)]
     pub name: Option<String>,
@@ -81,10 +85,11 @@ impl From<Args> for Config {
                 address: args.advertise_ip,
                 encrypt: args.encrypt,
                 wireguard_port: args.wireguard_port,
-                wireguard_key: None,
+                ..Advertised::default()
             },
             labels: args.labels.into_iter().collect(),
             allow: args.allow.into_iter().collect(),
+            deny: args.deny.into_iter().collect(),
             watchdog: Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
         }

@@ -25,6 +25,8 @@ pub struct Config {
     pub advertised: Advertised,
     /// Privileges that containers on this node may request (`--allow`); none by default.
     pub allow: BTreeSet<Permission>,
+    /// Privileges that they never get here, whatever `allow` and the cluster say (`--deny`).
+    pub deny: BTreeSet<Permission>,
     /// Ticked by each iteration of the worker loop.
     pub watchdog: Watchdog,
     /// Shuts the agent down and stops its containers in dependency order, with DNS still up. The containers are not

@@ -6,8 +6,9 @@
 use async_trait::async_trait;
 use proto::assignment::Assignment;
 use proto::digest::sha256_hex;
-use proto::id::{BlobDigest, TaskId};
+use proto::id::{BlobDigest, ProjectName, TaskId};
 use proto::limits::BLOB_MAX_BYTES;
+use proto::login::RegistryAccess;
 use proto::spec::{BlobKind, FileMount};
 use rustix::fs::{Gid, Uid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,11 +43,21 @@ pub enum FilesError {
     Disk { path: PathBuf, cause: io::Error },
 }
 
-/// Fetches the contents of configs and secrets.
+/// Fetches from the cluster what tasks need: configs, secrets, artifacts and logins.
 #[async_trait]
 pub trait BlobSource: Send + Sync + Debug + 'static {
     /// Returns the content with this digest, or an error message.
     async fn fetch(&self, digest: &BlobDigest) -> Result<Vec<u8>, String>;
+
+    /// Returns once the artifact is in this node's store.
+    async fn fetch_artifact(&self, _: &ProjectName, _id: &str) -> Result<(), String> {
+        Err("no node has it".to_owned())
+    }
+
+    /// What this node may use to pull an image of the project. A public image needs nothing, and so no server.
+    async fn registry_access(&self, _: &ProjectName, _image: &str) -> RegistryAccess {
+        RegistryAccess::default()
+    }
 }
 
 /// A task's files on this host.
@@ -54,6 +65,8 @@ pub trait BlobSource: Send + Sync + Debug + 'static {
 pub struct TaskFiles {
     /// Maps each path in the container to the path on the host.
     pub files: BTreeMap<String, PathBuf>,
+    /// The task's own directory, which is removed when it has ended.
+    pub dir: PathBuf,
     /// Host path of its resolv.conf.
     pub resolv_conf: PathBuf,
 }
@@ -99,7 +112,11 @@ impl Files {
         if fs::read(&placed.resolv_conf).ok().as_deref() != Some(resolv_conf.as_bytes()) {
             write(&placed.resolv_conf, resolv_conf.as_bytes(), 0o444, None)?;
         }
-        Ok(placed)
+        Ok(TaskFiles { dir, ..placed })
+    }
+
+    pub fn source(&self) -> &Arc<dyn BlobSource> {
+        &self.source
     }
 
     async fn place(&self, task: TaskId, index: usize, file: &FileMount) -> Result<PathBuf, FilesError> {

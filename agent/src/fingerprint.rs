@@ -3,8 +3,9 @@
 //! They do not identify the node; the node id does.
 
 use proto::id::NodeId;
-use proto::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY, FEATURE_PREPARE, FEATURE_VOLUMES, NodeInfo};
+use proto::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY, FEATURE_PREPARE, FEATURE_SERVER_HOST, FEATURE_VOLUMES, NodeInfo};
 use proto::overlay::{WIREGUARD_PORT, WireguardInfo, WireguardKey};
+use proto::ranges::Cidr;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
@@ -18,6 +19,9 @@ pub struct Advertised {
     pub encrypt: bool,
     pub wireguard_port: Option<u16>,
     pub wireguard_key: Option<WireguardKey>,
+    /// A server runs on this host.
+    pub is_server_host: bool,
+    pub routes: Vec<Cidr>,
 }
 
 /// While Docker is unreachable (`engine` is `None`), the engine version is empty and capacity comes from the host.
@@ -40,16 +44,19 @@ pub fn fingerprint(
         memory_bytes: engine.map_or_else(host_memory, |e| e.memory_bytes),
         addresses: advertised.address.map(IpAddr::V4).into_iter().collect(),
         labels: labels.clone(),
-        features: features(engine).into_iter().chain(advertised.encrypt.then(|| FEATURE_ENCRYPT.to_owned())).collect(),
+        features: features(engine, advertised),
+        routes: advertised.routes.clone(),
         wireguard: advertised.wireguard_key.map(|public_key| WireguardInfo { public_key, port }),
     }
 }
 
 /// The features of Docker and of this agent, as advertised to the scheduler.
-fn features(engine: Option<&EngineInfo>) -> BTreeSet<String> {
+fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<String> {
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
     features.insert(proto::node::FEATURE_FENCE.to_owned());
     features.extend([FEATURE_PREPARE, FEATURE_OVERLAY, FEATURE_VOLUMES].map(str::to_owned));
+    features.extend(advertised.encrypt.then(|| FEATURE_ENCRYPT.to_owned()));
+    features.extend(advertised.is_server_host.then(|| FEATURE_SERVER_HOST.to_owned()));
     features
 }
 

@@ -37,6 +37,7 @@ pub async fn teardown_at(data_dir: &std::path::Path, docker: &str) -> Result<(),
         let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
         agent_dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
         runtime.remove_network(&Identity::of(&set)).await?;
+        crate::artifacts::collection::teardown(data_dir, &shipping::engine::Engine::at(docker)).await;
         garbage_collection::clear_nameless(&OwnImages::of(data_dir), &*runtime).await;
     }
     Ok(files::teardown(data_dir)?)

@@ -3,6 +3,7 @@
 //! `engine` decides, `worker` acts through `runtime`, `session` talks to a server, `ledger` persists, `node` wires.
 
 pub mod args;
+pub mod artifacts;
 pub mod clock;
 mod conditions;
 mod config;

@@ -4,8 +4,9 @@
 
 use async_trait::async_trait;
 use hyper_util::rt::TokioIo;
-use proto::id::{BlobDigest, NodeId};
+use proto::id::{BlobDigest, NodeId, ProjectName};
 use proto::limits::{MESSAGE_MAX_BYTES, SERVER_MESSAGE_MAX_BYTES};
+use proto::login::RegistryAccess;
 use proto::peer::Remote;
 use proto::v1;
 use proto::v1::agents_client::AgentsClient;
@@ -236,7 +237,7 @@ impl Link {
     }
 }
 
-/// Fetches configs and secrets from the server.
+/// Fetches from the server what tasks need.
 #[derive(Debug, Clone)]
 pub struct ServerBlobs {
     pub link: Link,
@@ -253,5 +254,21 @@ impl BlobSource for ServerBlobs {
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err("the server did not answer in time".into()),
         }
+    }
+
+    /// It has no deadline: the server ends a transfer that stalls, and keepalives end a lost connection.
+    async fn fetch_artifact(&self, project: &ProjectName, id: &str) -> Result<(), String> {
+        let artifact = Some(v1::ArtifactKey { project: project.to_string(), id: id.to_owned() });
+        let request = v1::FetchArtifactRequest { node: self.node.to_string(), artifact };
+        let answer = client(self.link.bulk_channel()).fetch_artifact(request).await;
+        answer.map(drop).map_err(|status| proto::peer::explain_status(&status))
+    }
+
+    async fn registry_access(&self, project: &ProjectName, image: &str) -> RegistryAccess {
+        let (node, project, image) = (self.node.to_string(), project.to_string(), image.to_owned());
+        let mut client = self.link.client();
+        let asked = client.fetch_registry_access(v1::FetchRegistryAccessRequest { node, project, image });
+        let answer = tokio::time::timeout(FETCHED_WITHIN, asked).await.ok().and_then(Result::ok);
+        answer.map(|answer| answer.into_inner().into()).unwrap_or_default()
     }
 }

@@ -8,7 +8,8 @@ use std::os::fd::AsFd;
 
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1;
-use rustix::termios::{self, OptionalActions, Termios};
+use rustix::termios::{self, LocalModes, OptionalActions, Termios};
+use zeroize::Zeroizing;
 use tokio::io::AsyncWriteExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -170,6 +171,18 @@ impl RawMode {
         raw.make_raw();
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &raw).ok().map(|()| RawMode(before))
     }
+}
+
+/// Reads a line without showing it. `None` if standard input is no terminal.
+pub fn hidden_line(prompt: impl FnOnce()) -> Option<Zeroizing<Vec<u8>>> {
+    let before = termios::tcgetattr(io::stdin()).ok()?;
+    let mut hidden = before.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    hidden.local_modes.insert(LocalModes::ECHONL);
+    termios::tcsetattr(io::stdin(), OptionalActions::Now, &hidden).ok()?;
+    let (_restored_on_drop, mut line) = (RawMode(before), Zeroizing::new(Vec::new()));
+    prompt();
+    io::BufRead::read_until(&mut io::stdin().lock(), b'\n', &mut line).ok().map(|_| line)
 }
 
 impl Drop for RawMode {

@@ -25,6 +25,7 @@ pub mod output;
 pub mod paths;
 pub mod process;
 pub mod session;
+pub mod ship;
 pub mod time;
 pub mod token_text;
 mod unknown;
@@ -108,6 +109,11 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Check(args) => command::check::run(session, args),
         Command::Config(args) => command::config::run(session, args),
         Command::Plan(args) => Box::pin(command::plan::run(session, args)).await,
+        Command::Build(args) => Box::pin(command::build::run(session, args)).await,
+        Command::Pull(args) => Box::pin(command::pull::run(session, args)).await,
+        Command::Registry(args) => Box::pin(command::registry::run(session, &args.command)).await,
+        Command::Secret(args) => Box::pin(command::secret::run(session, &args.command)).await,
+        Command::Permission(args) => Box::pin(command::permission::run(session, &args.command)).await,
         Command::Get(args) => Box::pin(command::get::run(session, args)).await,
         Command::Ps(args) => Box::pin(command::get::ps(session, args)).await,
         Command::Describe(args) => Box::pin(command::describe::run(session, args)).await,
@@ -194,7 +200,6 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Rm(_) => Err(elsewhere("rm", &["ctl delete service SERVICE", "ctl delete project PROJECT"])),
         Command::Ls(_) => Err(elsewhere("ls", &["ctl get projects", "ctl ps"])),
         Command::Status(_) => Err(elsewhere("status", &["ctl ps", "ctl why SERVICE"])),
-        Command::Build(_) => Err(elsewhere("build", &["ctl dev", "ctl apply"])),
         Command::Inspect(_) => Err(elsewhere("inspect", &["ctl describe NAME", "ctl why NAME"])),
     }
 }

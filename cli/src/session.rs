@@ -5,6 +5,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use proto::join_token::{JoinToken, TokenKind};
+use proto::peer::{OPERATORS_PORT, Remote, Trust, with_port};
+
 use crate::args::Target;
 use crate::client::Client;
 use crate::context::Contexts;
@@ -35,6 +38,9 @@ impl Session {
 
     /// A connection to the cluster.
     pub async fn client(&self) -> Result<Client, Failure> {
+        if let Some(client) = Box::pin(self.as_program()).await? {
+            return Ok(client);
+        }
         if let Some(name) = self.context()? {
             let contexts = Contexts::of(&self.places);
             let remote = contexts.open(&name).await?;
@@ -42,6 +48,49 @@ impl Session {
         }
         let socket = self.places.socket(&self.target, paths::alive)?;
         Ok(Client::connect(&socket).await?)
+    }
+
+    /// Connects with `WHERRY_API`, `WHERRY_API_TOKEN` and `WHERRY_CA`, unless a cluster is chosen otherwise.
+    async fn as_program(&self) -> Result<Option<Client>, Failure> {
+        let variable = |name: &str| self.env.get(name).filter(|value| !value.is_empty());
+        let is_chosen = self.target.context.is_some() || self.target.socket.is_some() || self.target.cluster.is_some();
+        let Some(servers) = variable("WHERRY_API").filter(|_| !is_chosen) else { return Ok(None) };
+        let servers = Vec::from_iter(servers.split(',').map(|server| with_port(server.trim(), OPERATORS_PORT)));
+        let Some(text) = variable("WHERRY_API_TOKEN") else {
+            // A script may call the API itself, with the certificate of the current context.
+            let current = self.context()?.and_then(|name| Contexts::of(&self.places).kept(&name).ok());
+            let is_same =
+                current.is_some_and(|kept| kept.servers.iter().chain(&kept.learned).any(|s| servers.contains(s)));
+            let failure = Failure::usage("WHERRY_API is set, but WHERRY_API_TOKEN is not");
+            return if is_same {
+                Ok(None)
+            } else {
+                Err(failure.hint("`ctl token create program --role deployer` makes one"))
+            };
+        };
+        let token =
+            JoinToken::read(text, TokenKind::Program).map_err(|e| Failure::usage(format!("WHERRY_API_TOKEN: {e}")))?;
+        if let Some(file) = variable("WHERRY_CA") {
+            let unusable = |why: &dyn std::fmt::Display| Failure::usage(format!("WHERRY_CA: {file} {why}"));
+            let pem = std::fs::read(self.dir.join(file)).map_err(|e| unusable(&format_args!("cannot be read: {e}")))?;
+            if !proto::peer::certificates_in(&pem).any(|certificate| token.pins(&certificate)) {
+                return Err(unusable(&"is not the certificate of the token's cluster"));
+            }
+        }
+        let remote = Remote::new(servers, token.cluster, Trust::Pin(token.pin), None);
+        Ok(Some(Client::with_token(remote, text).await?))
+    }
+
+    /// Asks on the terminal; `None` if nobody can answer.
+    pub fn ask(&mut self, question: &str) -> Option<String> {
+        self.terminal.can_ask.then(|| self.terminal.say_inline(&format!("{question} ")))?;
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer).ok().filter(|length| *length > 0).map(|_| answer.trim().to_lowercase())
+    }
+
+    /// Asks for a yes. Without a terminal the answer is no.
+    pub fn agrees(&mut self, question: &str) -> bool {
+        self.ask(&format!("{question} [y/N]")).is_some_and(|answer| answer == "y" || answer == "yes")
     }
 
     /// The selected context, or the default one if no context, socket or dev cluster is given.

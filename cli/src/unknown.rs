@@ -19,7 +19,6 @@ const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("kill", &["ctl stop SERVICE", "ctl exec SERVICE kill -HUP 1"]),
     ("network", &["ctl config --networks"]),
     ("port", &["ctl get services"]),
-    ("pull", &["ctl apply"]),
     ("push", &["docker push IMAGE"]),
     ("service", &["ctl get services"]),
     ("stack", &["ctl apply", "ctl get projects"]),
@@ -151,7 +150,7 @@ mod tests {
         assert_eq!(said("ctl pause web"), "use `ctl stop SERVICE`");
         assert!(said("ctl aply").contains("'apply'"));
         assert!(!said("ctl token push").contains("docker"));
-        for (word, typed) in [("build", "ctl buil"), ("status", "ctl statuss")] {
+        for (word, typed) in [("push", "ctl pus"), ("status", "ctl statuss")] {
             assert!(!said(typed).contains(&format!("'{word}'")), "{}", said(typed));
         }
         for (word, ours) in OF_OTHER_TOOLS {

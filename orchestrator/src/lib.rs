@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod api;
+pub mod artifacts;
 pub mod audit_log;
 mod certificates;
 pub mod dispatcher;
@@ -17,10 +18,10 @@ mod metrics;
 mod not_leader;
 pub mod pki;
 pub mod program;
+mod registry_logins;
 mod rest;
 mod restore;
 pub mod rotation;
-pub mod routes;
 pub mod server;
 pub mod servers;
 pub mod switchboard;

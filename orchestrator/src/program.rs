@@ -174,7 +174,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         join,
         dev: false,
         range: arguments.range,
-        used: crate::routes::used()?,
+        used: proto::host_routes::used()?,
         tcp: tcp(arguments.listen, arguments.advertise, arguments.tls_name)?,
         snapshots: SnapshotRule { after_bytes, ..usual },
     };

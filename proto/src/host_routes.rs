@@ -1,8 +1,8 @@
-//! Which IPv4 nets this host routes already: what a new cluster's ranges must not overlap.
+//! Which IPv4 nets this host routes already: what a cluster's ranges and fixed addresses must not overlap.
 //!
-//! Never changes a route. Read once, at bootstrap.
+//! Never changes a route.
 
-use proto::ranges::Cidr;
+use crate::ranges::Cidr;
 use std::net::Ipv4Addr;
 
 const TABLE: &str = "/proc/net/route";
@@ -10,6 +10,19 @@ const TABLE: &str = "/proc/net/route";
 /// The nets in the host's routing table; the default route does not count.
 pub fn used() -> std::io::Result<Vec<Cidr>> {
     Ok(parse(&std::fs::read_to_string(TABLE)?))
+}
+
+/// Those of `used` that lead to other hosts, and not to containers: a project's network under Docker Compose is no
+/// obstacle to the same addresses in the cluster.
+pub fn beyond_containers() -> Vec<Cidr> {
+    let table = std::fs::read_to_string(TABLE).unwrap_or_default();
+    let is_of_containers =
+        |line: &&str| ["docker", "br-", "wh-", "wx-", "ww-"].iter().any(|prefix| line.starts_with(prefix));
+    // A VPN replaces the default route by two halves.
+    let mut nets = parse(&Vec::from_iter(table.lines().filter(|line| !is_of_containers(line))).join("\n"));
+    nets.retain(|net| net.prefix() >= 8);
+    nets.truncate(crate::limits::NODE_ROUTES_MAX);
+    nets
 }
 
 /// Lines of `Iface Destination Gateway Flags RefCnt Use Metric Mask ...`, addresses in hexadecimal, lowest byte first.

@@ -4,6 +4,7 @@
 
 pub mod convert;
 pub mod hello;
+pub mod host_routes;
 pub mod journal;
 pub mod log_lines;
 pub mod open_files;

@@ -1,6 +1,6 @@
 //! `Debug` implementations that omit the keys from messages that carry them.
 
-use crate::v1::{EnrolResponse, FetchSealingKeyResponse};
+use crate::v1::{EnrolResponse, FetchSealingKeyResponse, Login, PutSecretRequest};
 use std::fmt::{Debug, Formatter, Result};
 
 impl Debug for EnrolResponse {
@@ -12,6 +12,18 @@ impl Debug for EnrolResponse {
 impl Debug for FetchSealingKeyResponse {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("FetchSealingKeyResponse").finish_non_exhaustive()
+    }
+}
+
+impl Debug for Login {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("Login").field("registry", &self.registry).finish_non_exhaustive()
+    }
+}
+
+impl Debug for PutSecretRequest {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("PutSecretRequest").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

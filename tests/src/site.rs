@@ -242,6 +242,7 @@ impl Guest {
             advertised: Default::default(),
             watchdog: agent::watchdog::Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
+            deny: Default::default(),
         };
         engine.add_to_registry("img:1", ImageInfo::default());
         let stop = CancellationToken::new();

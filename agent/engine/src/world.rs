@@ -71,6 +71,8 @@ pub fn assignment(task: u64, service: &str, slot: u32, image: &str) -> Assignmen
         ready_within_ms: 120_000,
         fenced: false,
         depends_on: Default::default(),
+        granted: Default::default(),
+        node_name: String::new(),
         data_checks: Vec::new(),
     }
 }

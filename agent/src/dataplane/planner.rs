@@ -1,7 +1,7 @@
 //! Works out the data plane's plan from the node's assignments, the endpoint table and what the worker sees.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ pub async fn run(
                 table: Arc::clone(&table),
                 own: view.own,
                 forwards: set.forwards.clone(),
-                tasks: local_tasks(&set),
+                tasks: local_tasks(&set, &table),
                 interfaces: interfaces.borrow_and_update().clone(),
                 changing,
                 paused,
@@ -79,14 +79,28 @@ fn counts_as_lost(table: &EndpointTable, node: NodeId) -> bool {
     table.nodes.iter().any(|known| known.id == node && !known.up)
 }
 
-fn local_tasks(set: &AssignmentSet) -> BTreeMap<TaskId, LocalTask> {
+/// A task's `dns:` may name the fixed address of a service. The node forwards queries from the host, where only the
+/// service's own address leads there.
+fn resolvers(task: &Assignment, table: &EndpointTable) -> Vec<IpAddr> {
+    let own = table.services.get(&task.service).map(|service| &service.network.aliases);
+    let is_shared = |network: &String| own.is_some_and(|own| own.contains_key(network));
+    let reachable = |server: &IpAddr| {
+        let of_project = table.services.iter().filter(|(key, _)| key.project == task.service.project);
+        let mut networks = of_project.map(|(_, service)| &service.network);
+        let meant = networks.find(|n| n.fixed_addresses.iter().any(|(name, at)| at == server && is_shared(name)));
+        meant.and_then(|network| network.address).map_or(*server, IpAddr::V4)
+    };
+    task.container.naming.servers.iter().map(reachable).collect()
+}
+
+fn local_tasks(set: &AssignmentSet, table: &EndpointTable) -> BTreeMap<TaskId, LocalTask> {
     let can_spoof = |task: &&Assignment| {
         let isolation = &task.container.isolation;
         isolation.privileged || ["ALL", "NET_ADMIN", "NET_RAW"].iter().any(|c| isolation.cap_add.contains(*c))
     };
     let spoofers: BTreeSet<Ipv4Addr> = set.tasks.values().filter(can_spoof).filter_map(|t| set.address_of(t)).collect();
     let local = |task: &Assignment| {
-        let (address, resolvers) = (task.own_address()?, task.container.naming.servers.clone());
+        let (address, resolvers) = (task.own_address()?, resolvers(task, table));
         let can_spoof = spoofers.contains(&address);
         Some((task.task, LocalTask { service: task.service.clone(), address, resolvers, can_spoof }))
     };

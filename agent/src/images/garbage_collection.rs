@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio_util::sync::CancellationToken;
 
+use crate::artifacts::collection;
 use crate::link::Link;
 use crate::runtime::{ContainerRuntime, RuntimeError};
 
@@ -93,14 +94,15 @@ impl OwnImages {
     }
 }
 
-/// Collects unused images periodically until `stop`.
+/// Collects unused images and artifacts periodically until `stop`.
 pub async fn keep(
-    own: OwnImages,
+    data_dir: PathBuf,
     runtime: Arc<dyn ContainerRuntime>,
     link: Link,
     node: NodeId,
     stop: CancellationToken,
 ) {
+    let own = OwnImages::of(&data_dir);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -114,12 +116,16 @@ pub async fn keep(
                 Err(_) => {}
             }
         }
-        if images.is_empty() {
-            continue;
+        let (artifacts, mut unused) = (collection::candidates(&data_dir), Vec::new());
+        if !images.is_empty() || !artifacts.is_empty() {
+            let asked = v1::FindUnusedImagesRequest { node: node.to_string(), images, artifacts };
+            if let Ok(answer) = link.client().find_unused_images(asked).await.map(tonic::Response::into_inner) {
+                own.clear(&*runtime, &answer.ids, KEPT_FOR).await;
+                unused = answer.artifacts;
+            }
         }
-        let asked = v1::FindUnusedImagesRequest { node: node.to_string(), images };
-        if let Ok(answer) = link.client().find_unused_images(asked).await {
-            own.clear(&*runtime, &answer.into_inner().ids, KEPT_FOR).await;
+        if let Some(engine) = runtime.engine() {
+            collection::remove(&data_dir, &engine, &unused).await;
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::config::{AgentError, Config};
 use crate::files::{BlobSource, Files};
 use crate::halt::stop_all;
 use crate::history::{NodeHistory, Sampler};
-use crate::images::garbage_collection::{self, OwnImages};
+use crate::images::garbage_collection;
 use crate::ledger::Ledger;
 use crate::link::{Host, Link, ServerAddress, ServerBlobs};
 use crate::log_streams::LogStreams;
@@ -55,7 +55,7 @@ pub type Running = BoxFuture<'static, Result<(), AgentError>>;
 /// Runs the agent until `stop`. Containers keep running afterwards.
 pub fn run(config: Config, stop: CancellationToken) -> Running {
     Box::pin(async move {
-        let runtime = Arc::new(DockerRuntime::allowing(&config.docker, config.allow.clone()));
+        let runtime = Arc::new(DockerRuntime::with_policy(&config.docker, config.allow.clone(), config.deny.clone()));
         kernel::check_host().map_err(AgentError::UnsupportedHost)?;
         run_with(config, runtime, Clock::real(), Mode::Host, stop).await
     })
@@ -226,8 +226,8 @@ impl Node {
     }
 
     fn start_image_collection(&self, config: &Config, tasks: &mut Tasks) {
-        let (own, runtime, link) = (OwnImages::of(&config.data_dir), Arc::clone(&self.runtime), self.link.clone());
-        tasks.spawn_graceful("image collection", |stop| garbage_collection::keep(own, runtime, link, self.id, stop));
+        let (dir, runtime, link) = (config.data_dir.clone(), Arc::clone(&self.runtime), self.link.clone());
+        tasks.spawn_graceful("image collection", |stop| garbage_collection::keep(dir, runtime, link, self.id, stop));
     }
 
     /// Stops the containers while DNS still answers them, then the agent's tasks, then the data plane.

@@ -4,7 +4,6 @@
 //! means that an object is gone.
 
 pub mod access;
-pub mod build;
 pub mod docker;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
@@ -17,7 +16,8 @@ use proto::cause::NOT_PULLED;
 use proto::id::{ClusterId, NodeId, TaskId};
 use proto::inventory::Inventory;
 use proto::label::LabelsByName;
-use proto::needs::Lack;
+use proto::login::RegistryAccess;
+use proto::needs::{Grants, Lack};
 use proto::revision::{Epoch, Wall};
 use proto::spec::{ContainerSpec, HealthCheck, Hook};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,9 +42,9 @@ impl Identity {
     pub fn network_name(&self) -> String {
         format!("wherry-{}", self.cluster.short())
     }
-    /// Interface name of the node's bridge, within the kernel's 15 characters.
+
     pub fn bridge_name(&self) -> String {
-        format!("wh-{}", self.cluster.short())
+        proto::label::bridge_name(self.cluster)
     }
 }
 
@@ -66,7 +66,7 @@ pub struct CreateRequest {
     pub network: NodeNetwork,
     /// Host path to the resolv.conf to mount over the container's.
     pub resolv_conf: PathBuf,
-    /// Configs and secrets to mount read-only: container path to host path.
+    /// Configs, secrets and uploads: container path to host path.
     pub files: BTreeMap<String, PathBuf>,
     /// Container name to use.
     pub name: String,
@@ -164,6 +164,8 @@ pub struct ImageInfo {
     pub digests: Vec<String>,
     /// When it was built.
     pub created: Option<Wall>,
+    /// The engine runs it, but does not tell its configuration: the containerd store lacks one of its compressed layers.
+    pub is_opaque: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -213,6 +215,10 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     fn access(&self) -> Option<&dyn access::ContainerAccess> {
         None
     }
+    /// For moving images in and out; `None` if they are simulated.
+    fn engine(&self) -> Option<shipping::engine::Engine> {
+        None
+    }
     async fn info(&self) -> Result<EngineInfo, RuntimeError>;
 
     /// The cheapest call, with a short deadline.
@@ -231,7 +237,7 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     /// The image, `None` when it is absent.
     async fn image(&self, reference: &str) -> Result<Option<ImageInfo>, RuntimeError>;
     /// Pulls an image, optionally for a given platform, and waits for completion.
-    async fn pull(&self, reference: &str, platform: Option<&str>) -> Result<(), RuntimeError>;
+    async fn pull(&self, reference: &str, platform: Option<&str>, access: &RegistryAccess) -> Result<(), RuntimeError>;
     /// Docker's ids of all images.
     async fn images(&self) -> Result<BTreeSet<String>, RuntimeError> {
         Ok(BTreeSet::new())
@@ -241,8 +247,12 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
         Ok(None)
     }
     /// Resolves `reference` to its current digest in the registry, without pulling.
-    async fn registry_digest(&self, reference: &str) -> Result<String, RuntimeError> {
+    async fn registry_digest(&self, reference: &str, _: &RegistryAccess) -> Result<String, RuntimeError> {
         Err(RuntimeError::NotFound { what: format!("`{reference}` in a registry") })
+    }
+    /// Whether the registry has this `NAME@DIGEST`. The containerd store gives every image a digest, so that proves nothing.
+    async fn is_in_registry(&self, _reference: &str) -> bool {
+        true
     }
     /// Tags an image, unless another image already has that tag.
     async fn name_image(&self, _reference: &str, _name: &str) -> Result<(), RuntimeError> {
@@ -254,7 +264,7 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     }
     /// Returns `Lacking` if the spec needs a privilege or Docker feature that this node lacks. Lets callers fail before
     /// pulling the image; `create` checks again.
-    async fn admits(&self, spec: &ContainerSpec) -> Result<(), RuntimeError>;
+    async fn admits(&self, spec: &ContainerSpec, granted: &Grants) -> Result<(), RuntimeError>;
     /// Makes a container, not started. Named volumes are made when absent.
     async fn create(&self, request: &CreateRequest) -> Result<Created, RuntimeError>;
     /// Starts a made or exited container.
@@ -306,6 +316,9 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     /// Removes what the restores and moves of earlier agent processes have left half unpacked.
     async fn clear_unfinished_copies(&self, _: &Identity, _before: Wall) -> Result<(), RuntimeError> {
         Ok(())
+    }
+    async fn has_volume(&self, _name: &str) -> Result<bool, RuntimeError> {
+        Ok(true)
     }
     /// Removes a named volume. An absent volume is Ok; one in use is `Conflict`.
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError>;

@@ -168,7 +168,8 @@ impl Session {
     fn facts(&self) -> Facts {
         let advertised = self.advertised.borrow().clone();
         let address = advertised.address.or_else(|| address_towards(&self.servers));
-        (self.view.borrow().engine.clone(), Advertised { address, ..advertised })
+        let (is_server_host, routes) = (!matches!(self.link, Link::Remote(_)), proto::host_routes::beyond_containers());
+        (self.view.borrow().engine.clone(), Advertised { address, is_server_host, routes, ..advertised })
     }
 
     /// Connects and performs the handshake. Also returns whether the server takes inventories.

@@ -56,6 +56,20 @@ impl Agents for Server {
         Ok(Response::new(v1::FetchBlobResponse { kind: 1, content }))
     }
 
+    async fn fetch_artifact(
+        &self,
+        _: Request<v1::FetchArtifactRequest>,
+    ) -> Result<Response<v1::FetchArtifactResponse>, Status> {
+        Err(Status::not_found("nothing was shipped"))
+    }
+
+    async fn fetch_registry_access(
+        &self,
+        _: Request<v1::FetchRegistryAccessRequest>,
+    ) -> Result<Response<v1::RegistryAccess>, Status> {
+        Ok(Response::new(v1::RegistryAccess::default()))
+    }
+
     async fn push_log(
         &self,
         _: Request<Streaming<v1::PushLogRequest>>,

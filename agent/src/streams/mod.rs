@@ -3,6 +3,7 @@
 //! Each has its own connection to a server, with backpressure both ways. The server limits their number and has checked
 //! the rights. Only containers of assigned tasks can be reached.
 
+mod artifacts;
 mod copy;
 mod measure;
 mod port_forward;
@@ -159,6 +160,11 @@ impl Streams {
             Some(Action::PreviousLogs(request)) => {
                 outputs.send(Output::PreviousLogs(self.sampler.history.previous_logs(request).await)).await?;
             }
+            Some(Action::PutArtifact(put)) => outputs.while_open(self.put_artifact(put, inputs, outputs)).await?,
+            Some(Action::ReadLayer(read)) => outputs.while_open(self.read_layer(read, outputs)).await?,
+            Some(Action::Import(import)) => outputs.while_open(self.import(import, outputs)).await?,
+            Some(Action::Pull(pull)) => outputs.while_open(self.pull(pull)).await?,
+            Some(Action::Build(build)) => outputs.while_open(self.build(build, inputs, outputs)).await?,
             None => return Err(problem("the node's agent is too old for this; upgrade it")),
         }
         Ok(0)

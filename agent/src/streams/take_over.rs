@@ -1,5 +1,6 @@
 //! Carries out one step of a take-over from Docker Compose, or of handing a project back. ctl orders the steps.
 
+use proto::login::RegistryAccess;
 use proto::spec::{ContainerSpec, PullPolicy};
 use proto::streams::Output;
 use proto::v1::{self, TakeOverStep};
@@ -17,8 +18,10 @@ pub(super) async fn step(
     outputs.send(Output::Ready(v1::StreamReady::default())).await?;
     match action.step() {
         TakeOverStep::Pull => {
+            let mut access = action.access.into_iter();
             for container in action.containers {
-                pull(runtime, &container.try_into().map_err(|error| problem(format!("{error}")))?).await?;
+                let spec = container.try_into().map_err(|error| problem(format!("{error}")))?;
+                pull(runtime, &spec, &access.next().unwrap_or_default().into()).await?;
             }
         }
         TakeOverStep::Retire => {
@@ -32,17 +35,24 @@ pub(super) async fn step(
     Ok(())
 }
 
-async fn pull(runtime: &dyn ContainerRuntime, spec: &ContainerSpec) -> Result<(), StreamError> {
+async fn pull(
+    runtime: &dyn ContainerRuntime,
+    spec: &ContainerSpec,
+    access: &RegistryAccess,
+) -> Result<(), StreamError> {
     let (reference, platform) = (image_reference(spec), spec.platform.as_deref());
-    if runtime.image(&reference).await?.is_some_and(|image| is_for(&image.platform, platform)) {
+    // An image that is pinned by its id comes from another node, once a task needs it.
+    if !spec.image_id.is_empty()
+        || runtime.image(&reference).await?.is_some_and(|image| is_for(&image.platform, platform))
+    {
         return Ok(());
     }
-    if !spec.image_id.is_empty() || spec.pull == PullPolicy::Never {
+    if spec.pull == PullPolicy::Never {
         let image = &spec.image;
         return Err(problem(format!(
             "image `{image}` is not on this node and cannot be pulled; push it to a registry, or keep its service on \
              Compose's host with a placement constraint"
         )));
     }
-    Ok(runtime.pull(&reference, platform).await?)
+    Ok(runtime.pull(&reference, platform, access).await?)
 }

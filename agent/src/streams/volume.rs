@@ -5,7 +5,7 @@
 //! missing, and exchanged with that in one step. What the target had stays in a new volume, `NAME.previous-TIME`.
 //! An interrupted copy leaves the target as it was, and its own volume is removed now or at the agent's next start.
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures_util::TryStreamExt;
 use proto::id::NodeId;
 use proto::streams::{CHUNK_BYTES, Input, Output};
@@ -27,8 +27,6 @@ use crate::runtime::access::ContainerAccess;
 use crate::runtime::{ContainerRuntime, RuntimeError};
 
 const MESSAGE_MAX_BYTES: u64 = 1024;
-/// Chunks that may wait for the thread that verifies them.
-const CHUNKS_WAITING: usize = 4;
 
 /// The volume that an archive is unpacked into, removed when this is dropped.
 struct Incoming {
@@ -126,8 +124,8 @@ async fn pack(dir: &Path, outputs: &Outputs) -> Result<Sha256, StreamError> {
 async fn unpack(dir: &Path, inputs: &mut Inputs) -> Result<(), StreamError> {
     let mut tar = tar(dir, &["--extract", "--same-owner", "--same-permissions"])?;
     let stdin = tar.stdin.take().ok_or(StreamError::Closed)?;
-    let (chunks, receiver) = mpsc::channel(CHUNKS_WAITING);
-    let verdict = spawn_blocking(|| volume_archive::verify(Chunks { receiver, current: Bytes::new() }));
+    let (chunks, reader) = shipping::chunks::reader();
+    let verdict = spawn_blocking(|| volume_archive::verify(reader));
     let verified = async { verdict.await.map_err(io::Error::from)?.map_err(problem) };
     match tokio::try_join!(feed(inputs, stdin, chunks), verified, finish(tar)) {
         Err(StreamError::Problem(why)) => Err(problem(format!("{why}; the volume is unchanged"))),
@@ -142,24 +140,6 @@ async fn feed(inputs: &mut Inputs, mut stdin: ChildStdin, chunks: mpsc::Sender<B
         let _ = chunks.send(data).await;
     }
     Ok(())
-}
-
-/// The input for a thread that blocks.
-struct Chunks {
-    receiver: mpsc::Receiver<Bytes>,
-    current: Bytes,
-}
-
-impl io::Read for Chunks {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.current.is_empty() {
-            let Some(next) = self.receiver.blocking_recv() else { return Ok(0) };
-            self.current = next;
-        }
-        let length = buffer.len().min(self.current.len());
-        self.current.copy_to_slice(&mut buffer[..length]);
-        Ok(length)
-    }
 }
 
 fn tar(dir: &Path, words: &[&str]) -> Result<Child, StreamError> {

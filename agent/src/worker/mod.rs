@@ -12,6 +12,7 @@
 //! Docker events can be lost, so all containers are listed every 10 s and after each reconnect.
 
 mod act;
+mod image_source;
 mod probes;
 mod start_limit;
 mod step_failure;
@@ -44,7 +45,6 @@ use crate::engine::health::Sample;
 use crate::engine::{Container, Memory, Observed, Outcome, next_deadline, orphans, own_endpoints};
 use crate::files::Files;
 use crate::history::NodeHistory;
-use crate::images::garbage_collection::OwnImages;
 use crate::ledger::Ledger;
 use crate::reporter::Reporter;
 use crate::runtime::{ContainerRuntime, EngineInfo, Hint, Identity, RuntimeError};
@@ -179,7 +179,7 @@ impl Worker {
         let runner = StepRunner::new(
             Arc::clone(&parts.runtime),
             Arc::clone(&parts.files),
-            OwnImages::of(parts.ledger.dir()),
+            parts.ledger.dir(),
             parts.gate.clone(),
             parts.history.clone(),
         );

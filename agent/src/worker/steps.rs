@@ -8,11 +8,12 @@ use proto::assignment::{Assignment, NodeNetwork};
 use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use super::image_source::ImageSource;
 use super::start_limit::{StartLimit, has_idle_processor};
 use super::step_failure::step_failure;
+use crate::artifacts::Artifacts;
 use crate::dataplane::gate::NetworkGate;
 use crate::engine::health::ImageCheck;
 use crate::engine::observed::VolumesByPath;
@@ -22,9 +23,6 @@ use crate::history::NodeHistory;
 use crate::hooks;
 use crate::images::garbage_collection::OwnImages;
 use crate::runtime::{ContainerRuntime, CreateRequest, Created, Identity, ImageInfo, RuntimeError};
-
-/// Images pulled at once.
-const PULLS_AT_ONCE: usize = 3;
 
 /// The result of inspecting a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,9 +37,9 @@ pub enum ContainerLook {
 pub struct StepRunner {
     runtime: Arc<dyn ContainerRuntime>,
     files: Arc<Files>,
-    own: OwnImages,
+    images: ImageSource,
+    artifacts: Artifacts,
     creates: Arc<StartLimit>,
-    pulls: Arc<Semaphore>,
     gate: NetworkGate,
     history: NodeHistory,
 }
@@ -80,12 +78,15 @@ impl StepRunner {
     pub fn new(
         runtime: Arc<dyn ContainerRuntime>,
         files: Arc<Files>,
-        own: OwnImages,
+        data_dir: &std::path::Path,
         gate: NetworkGate,
         history: NodeHistory,
     ) -> StepRunner {
         let creates = Arc::new(StartLimit::new(has_idle_processor));
-        StepRunner { runtime, files, own, gate, history, creates, pulls: Arc::new(Semaphore::new(PULLS_AT_ONCE)) }
+        let artifacts = Artifacts::new(data_dir, runtime.clone(), files.source().clone());
+        let images =
+            ImageSource::new(runtime.clone(), files.source().clone(), artifacts.clone(), OwnImages::of(data_dir));
+        StepRunner { runtime, files, images, artifacts, gate, history, creates }
     }
 
     pub async fn perform(&self, step: &Step, context: &StepContext) -> (Outcome, ContainerLook) {
@@ -136,7 +137,6 @@ impl StepRunner {
     async fn fetch(&self, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
         paths(context).await?;
         let image = self.image(context, context.assignment.container.pull).await?;
-        self.mounted_images(context).await?;
         self.files(context).await?;
         Ok((Outcome::Fetched(image_check(image)), ContainerLook::Unknown))
     }
@@ -154,8 +154,8 @@ impl StepRunner {
         };
         paths(context).await?;
         let image = self.image(context, pull).await?;
-        self.mounted_images(context).await?;
         let placed = self.files(context).await?;
+        self.fill_volumes(context).await?;
         let permit = tokio::select! {
             permit = self.creates.acquire() => permit,
             () = context.cancel.cancelled() => return Err(StepError::Cancelled),
@@ -210,79 +210,32 @@ impl StepRunner {
         data::verify(&checks, &now).map_err(|why| StepError::Failed(StepFailure::Refused(why)))
     }
 
-    /// The image, pulled when the policy says so.
     async fn image(&self, context: &StepContext, policy: PullPolicy) -> Result<ImageInfo, StepError> {
-        let spec = &context.assignment.container;
-        let reference = &*crate::runtime::translate::image_reference(spec);
-        let platform = spec.platform.as_deref();
-        let fitting = |image: &ImageInfo| crate::runtime::translate::image::is_for(&image.platform, platform);
-        let present = self.runtime.image(reference).await?.filter(fitting);
-        match (present, policy) {
-            (Some(image), PullPolicy::Missing | PullPolicy::Never) => return Ok(image),
-            // The image was pinned for this release, and the registry was consulted then.
-            (Some(image), PullPolicy::Always) if spec.has_fixed_image() => return Ok(image),
-            (None, _) if !spec.image_id.is_empty() => {
-                let why = format!(
-                    "image `{}` is pinned to an id that is not on this node or in a registry; load it here, or apply another image",
-                    spec.image
-                );
-                return Err(StepError::Failed(StepFailure::Fetch(why)));
-            }
-            (None, PullPolicy::Never) => {
-                let why =
-                    format!("image `{reference}` is not on this node and `pull_policy: never` forbids pulling it");
-                return Err(StepError::Failed(StepFailure::Fetch(why)));
-            }
-            (_, PullPolicy::Missing | PullPolicy::Always) => {}
-        }
-        // Check permissions first, to avoid a useless pull.
-        self.runtime.admits(spec).await?;
-        self.pull(reference, platform, context).await?;
-        if !spec.image_digest.is_empty() {
-            // The tag is cosmetic; the digest decides which image runs.
-            let _ = self.runtime.name_image(reference, &spec.image).await;
-        }
-        let gone =
-            || StepError::Failed(StepFailure::Fetch(format!("image `{reference}` is missing after it was pulled")));
-        self.runtime.image(reference).await?.ok_or_else(gone)
-    }
-
-    /// Pulls missing images for `type: image` mounts, which Docker does not pull itself.
-    async fn mounted_images(&self, context: &StepContext) -> Result<(), StepError> {
-        for mount in &context.assignment.container.mounts {
-            let MountSource::Image { reference, .. } = &mount.source else { continue };
-            if self.runtime.image(reference).await?.is_none() {
-                self.pull(reference, None, context).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn pull(&self, reference: &str, platform: Option<&str>, context: &StepContext) -> Result<(), StepError> {
-        let before = self.runtime.images().await;
-        let pull = async {
-            let _permit = self.pulls.acquire().await;
-            self.runtime.pull(reference, platform).await
-        };
-        tokio::select! {
-            pulled = pull => pulled?,
-            () = context.cancel.cancelled() => return Err(StepError::Cancelled),
-        }
-        if let Some(image) = self.runtime.image(reference).await? {
-            self.own.note_new(&image.id, before);
-        }
-        Ok(())
+        let got = context.cancel.run_until_cancelled(Box::pin(self.images.get(&context.assignment, policy))).await;
+        got.ok_or(StepError::Cancelled)?.map_err(StepError::Failed)
     }
 
     async fn files(&self, context: &StepContext) -> Result<TaskFiles, StepError> {
         let (project, naming) = (&context.assignment.service.project, &context.assignment.container.naming);
         let resolv_conf =
             agent_dataplane::dns::resolv_conf::resolv_conf(context.network.gateway.into(), project, naming);
-        let placed = tokio::select! {
-            placed = self.files.ensure(&context.assignment, &resolv_conf) => placed,
-            () = context.cancel.cancelled() => return Err(StepError::Cancelled),
+        let place = async {
+            let mut placed = self.files.ensure(&context.assignment, &resolv_conf).await.map_err(|e| e.to_string())?;
+            placed.files.extend(self.artifacts.place_uploads(&context.assignment, &placed.dir).await?);
+            Ok(placed)
         };
-        placed.map_err(|error| StepError::Failed(StepFailure::Fetch(error.to_string())))
+        let placed = context.cancel.run_until_cancelled(Box::pin(place)).await.ok_or(StepError::Cancelled)?;
+        placed.map_err(|why| StepError::Failed(StepFailure::Fetch(why)))
+    }
+
+    /// Comes after a check of the data, since it creates what is missing. It is never abandoned half way.
+    async fn fill_volumes(&self, context: &StepContext) -> Result<(), StepError> {
+        if context.assignment.volumes.values().all(|volume| volume.seed.is_none()) {
+            return Ok(());
+        }
+        self.check_data(context, &VolumesByPath::new()).await?;
+        let filled = Box::pin(self.artifacts.fill_volumes(&context.identity, &context.assignment)).await;
+        filled.map_err(|why| StepError::Failed(StepFailure::Fetch(why)))
     }
 
     async fn start(&self, container: &str, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
@@ -343,9 +296,9 @@ impl StepRunner {
     }
 
     async fn read_image(&self, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
-        let reference = crate::runtime::translate::image_reference(&context.assignment.container);
+        let (project, spec) = (&context.assignment.service.project, &context.assignment.container);
         // If the image has been removed, assume that it has no health check.
-        let image = self.runtime.image(&reference).await?.unwrap_or_default();
+        let image = crate::images::find(&*self.runtime, project, spec).await?.unwrap_or_default();
         Ok((Outcome::ImageRead(image_check(image)), ContainerLook::Unknown))
     }
 
@@ -387,7 +340,8 @@ fn image_check(image: ImageInfo) -> ImageCheck {
 fn slot_volumes(context: &StepContext, image: &ImageInfo, known: &VolumesByPath) -> VolumesByPath {
     let (assignment, spec) = (&context.assignment, &context.assignment.container);
     let written = spec.mounts.iter().filter(|m| m.source == MountSource::Anonymous).map(|m| &m.target);
-    let paths = image.volumes.iter().chain(written).filter(|path| !spec.covers(path));
+    let unlisted = known.keys().filter(|_| image.is_opaque);
+    let paths = image.volumes.iter().chain(written).chain(unlisted).filter(|path| !spec.covers(path));
     let clean = paths.map(|path| format!("/{}", path.trim_matches('/')));
     clean
         .map(|path| {

@@ -99,15 +99,15 @@ impl ContainerRuntime for Bench {
     async fn image(&self, _: &str) -> Result<Option<ImageInfo>, RuntimeError> {
         Ok((!self.with(|s| s.is_imageless)).then(ImageInfo::default))
     }
-    async fn pull(&self, _: &str, _: Option<&str>) -> Result<(), RuntimeError> {
+    async fn pull(&self, _: &str, _: Option<&str>, _: &proto::login::RegistryAccess) -> Result<(), RuntimeError> {
         self.with(|s| {
             s.calls.push("pull".into());
             s.is_imageless = false;
         });
         Ok(())
     }
-    async fn admits(&self, spec: &ContainerSpec) -> Result<(), RuntimeError> {
-        let lack = proto::needs::lack(spec, &Default::default(), &Default::default(), &[]);
+    async fn admits(&self, spec: &ContainerSpec, granted: &proto::needs::Grants) -> Result<(), RuntimeError> {
+        let lack = proto::needs::lack(spec, &Default::default(), &Default::default(), granted, &[]);
         lack.map_or(Ok(()), |lack| Err(RuntimeError::Lacking { lack }))
     }
     async fn create(&self, request: &CreateRequest) -> Result<Created, RuntimeError> {

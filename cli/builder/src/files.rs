@@ -38,6 +38,11 @@ pub struct FileSelection {
 pub enum BuildFilesError {
     #[error("{path} cannot be read: {cause}; exclude it in .dockerignore if it is not needed")]
     Read { path: PathBuf, cause: io::Error },
+    #[error(
+        "the build context has more than {} GiB, counting up to {at}; exclude what the image does not need in .dockerignore",
+        proto_model::limits::BUILD_CONTEXT_MAX_BYTES >> 30
+    )]
+    TooLarge { at: String },
     /// BuildKit closed the stream.
     #[error("the Docker Engine closed the file transfer")]
     Gone,

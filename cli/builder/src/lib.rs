@@ -1,9 +1,9 @@
-//! Builds images with the local Docker Engine's BuildKit, for `build:` in a one-node cluster.
+//! Builds images with the BuildKit of a Docker Engine, on this machine or on a node.
 //!
 //! Never pushes and never stores credentials. Called by ctl.
 //!
 //! # Flow
-//! One connection requests the build (`solve`). On a second, BuildKit calls back for files, secrets and SSH agents
+//! One connection requests the build (`solve`). On a second, BuildKit calls back for files, secrets, logins and SSH agents
 //! (`session`). Only context files that the Dockerfile copies and that BuildKit has not cached are sent.
 
 mod files;
@@ -13,10 +13,38 @@ mod progress;
 mod session;
 mod solve;
 
-use super::docker::DockerRuntime;
-use super::{ContainerRuntime, RuntimeError};
-use proto::build::{BuildContext, BuildSpec, Dockerfile};
+use proto_model::build::{BuildContext, BuildSpec, Dockerfile};
+use proto_model::login::Login;
+use shipping::engine::{BuildSession, Engine, EngineError};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::net::UnixStream;
+
+/// An engine that builds.
+#[tonic::async_trait]
+pub trait BuildEngine: Send + Sync {
+    /// Such as `28.5.2`.
+    async fn version(&self) -> Result<String, EngineError>;
+    /// See `Engine::buildkit`.
+    async fn connect(&self, session: Option<&BuildSession>) -> Result<UnixStream, EngineError>;
+}
+
+#[tonic::async_trait]
+impl BuildEngine for Engine {
+    async fn version(&self) -> Result<String, EngineError> {
+        Ok(self.facts().await?.version)
+    }
+
+    async fn connect(&self, session: Option<&BuildSession>) -> Result<UnixStream, EngineError> {
+        self.buildkit(session).await
+    }
+}
+
+/// Where a build gets the logins for its base images.
+#[tonic::async_trait]
+pub trait Logins: Send + Sync + std::fmt::Debug {
+    async fn login(&self, registry: &str) -> Option<Login>;
+}
 
 /// A line of build progress for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,9 +71,11 @@ pub enum BuildError {
     #[error("{path} cannot be read: {cause}")]
     Read { path: PathBuf, cause: std::io::Error },
     #[error(
-        "the engine at {endpoint} cannot build with BuildKit; use Docker Engine 18.09 or later, or build the image elsewhere and name it in `image`"
+        "the engine cannot build with BuildKit; use Docker Engine 18.09 or later, or build the image elsewhere and name it in `image`"
     )]
-    NoBuildKit { endpoint: String },
+    NoBuildKit,
+    #[error("the build broke off: {0}")]
+    Broken(String),
     /// The engine's BuildKit is too old for a part of the request.
     #[error("{what} needs Docker Engine 23 or later, and this one is {version}; {remedy}")]
     TooOld { what: String, version: String, remedy: &'static str },
@@ -61,7 +91,7 @@ pub enum BuildError {
         tail: Vec<String>,
     },
     #[error(transparent)]
-    Engine(#[from] RuntimeError),
+    Engine(#[from] EngineError),
 }
 
 fn shown(step: &str, tail: &[String]) -> String {
@@ -78,27 +108,27 @@ struct Recipe {
     ignore: Option<Vec<u8>>,
 }
 
-/// Builds an image and returns its id, `sha256:...`. `progress` is called for every line.
+/// Builds an image, and gives it the names in `spec.tags`. `progress` is called for every line.
 ///
 /// # Errors
 /// `BuildError`; a failed step comes with the last lines of its output.
 pub async fn build_image(
-    runtime: &DockerRuntime,
-    spec: BuildSpec,
-    mut progress: impl FnMut(BuildLine) + Send,
-) -> Result<String, BuildError> {
-    let engine = runtime.info().await?;
-    let mut recipe = recipe(&spec)?;
+    engine: &dyn BuildEngine,
+    spec: &BuildSpec,
+    logins: Option<Arc<dyn Logins>>,
+    progress: &mut (dyn FnMut(BuildLine) + Send),
+) -> Result<(), BuildError> {
+    let version = engine.version().await?;
+    let mut recipe = recipe(spec)?;
     let mut heredocs = Vec::new();
-    let is_early = is_before_23(&engine.api_version);
+    let is_early = is_before_23(&version);
     if let Some(recipe) = recipe.as_mut().filter(|recipe| is_early && frontend(&recipe.text).is_none()) {
-        let too_old = |what, remedy| BuildError::TooOld { what, version: engine.version.clone(), remedy };
+        let too_old = |what, remedy| BuildError::TooOld { what, version: version.clone(), remedy };
         if !spec.contexts.is_empty() {
             return Err(too_old("`build.additional_contexts`".to_owned(), "copy what is needed into the context"));
         }
         if spec.shm_bytes.is_some() || !spec.ulimits.is_empty() {
-            let text =
-                format!("`shm_size` and `ulimits` of a build need Docker Engine 23; {} ignores them", engine.version);
+            let text = format!("`shm_size` and `ulimits` of a build need Docker Engine 23; {version} ignores them");
             progress(BuildLine::Notice(text));
         }
         let written = heredocs::without(&recipe.text).map_err(|e| {
@@ -109,16 +139,12 @@ pub async fn build_image(
         })?;
         (recipe.text, heredocs) = (written.text, written.files);
     }
-    let tag = spec.tag().to_owned();
-    solve::solve(runtime, &spec, recipe, heredocs, &mut progress).await?;
-    let missing = || RuntimeError::NotFound { what: format!("image `{tag}` after its build") };
-    Ok(runtime.image(&tag).await?.ok_or_else(missing)?.id)
+    solve::solve(engine, spec, (recipe, heredocs), logins, progress).await
 }
 
-/// API 1.42 came with Docker 23, and with it a BuildKit whose own frontend knows heredocs and named contexts.
-fn is_before_23(api_version: &str) -> bool {
-    let minor = api_version.strip_prefix("1.").and_then(|minor| minor.parse::<u32>().ok());
-    minor.is_some_and(|minor| minor < 42)
+/// With Docker 23 came a BuildKit whose own frontend knows heredocs and named contexts.
+fn is_before_23(version: &str) -> bool {
+    version.split('.').next().and_then(|major| major.parse::<u32>().ok()).is_some_and(|major| major < 23)
 }
 
 /// Reads the Dockerfile, which may be outside the context. `None` if it is part of a remote context.
@@ -174,8 +200,8 @@ mod tests {
     }
 
     #[test]
-    fn engines_are_told_apart_by_their_api() {
-        for (version, is_early) in [("1.41", true), ("1.42", false), ("1.51", false), ("2.0", false), ("", false)] {
+    fn engines_are_told_apart_by_their_version() {
+        for (version, is_early) in [("20.10.24+dfsg1", true), ("23.0.0", false), ("28.5.2", false), ("", false)] {
             assert_eq!(is_before_23(version), is_early, "{version}");
         }
     }

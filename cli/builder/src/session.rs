@@ -1,18 +1,23 @@
-//! The gRPC services that BuildKit calls during a build: files, secrets and SSH agents.
+//! The gRPC services that BuildKit calls during a build: files, secrets, logins and SSH agents.
 //!
 //! Exposes only what the build spec names. We open the connection, but are the server on it. Called by `solve`.
 
+use super::Logins;
 use super::files::{BuildFilesError, FileSelection, Tree};
 use super::ignore::Ignore;
 use bollard_buildkit_proto::fsutil::types::Packet;
 use bollard_buildkit_proto::fsutil::types::packet::PacketType;
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::secrets_server::Secrets;
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::{GetSecretRequest, GetSecretResponse};
+use bollard_buildkit_proto::moby::filesync::v1 as filesync;
 use bollard_buildkit_proto::moby::filesync::v1::file_sync_server::FileSync;
 use bollard_buildkit_proto::moby::sshforward::v1::ssh_server::Ssh;
 use bollard_buildkit_proto::moby::sshforward::v1::{BytesMessage, CheckAgentRequest, CheckAgentResponse};
 use futures_util::{Stream, StreamExt};
-use proto::build::BuildSecret;
+use proto_model::build::BuildSecret;
+use proto_model::image_name::normal_registry;
+use proto_model::limits::BUILD_CONTEXT_MAX_BYTES;
+use proto_model::login::TOKEN_USER;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -44,6 +49,9 @@ pub struct SecretStore(pub BTreeMap<String, BuildSecret>);
 /// Sockets of SSH agents, by id.
 #[derive(Debug)]
 pub struct SshAgents(pub BTreeMap<String, PathBuf>);
+
+#[derive(Debug)]
+pub struct RegistryAuth(pub Option<Arc<dyn Logins>>);
 
 // === impl Files ===
 
@@ -103,8 +111,12 @@ fn send(
     let push = |packet: Packet| sender.blocking_send(Ok(packet)).map_err(|_| BuildFilesError::Gone);
     let data = |id, data| push(Packet { r#type: PacketType::PacketData.into(), id, data, ..Packet::default() });
     let mut all = || {
-        let mut paths = Vec::new();
+        let (mut paths, mut bytes) = (Vec::new(), 0);
         tree.walk(wanted, &mut |stat| {
+            bytes += stat.size.unsigned_abs();
+            if bytes > BUILD_CONTEXT_MAX_BYTES {
+                return Err(BuildFilesError::TooLarge { at: stat.path });
+            }
             paths.push(stat.path.clone());
             push(Packet { stat: Some(stat), ..Packet::default() })
         })?;
@@ -171,6 +183,51 @@ impl Secrets for SecretStore {
         let secret = self.0.get(&id).ok_or_else(|| Status::not_found(format!("the build has no secret `{id}`")))?;
         Ok(Response::new(GetSecretResponse { data: secret.0.to_vec() }))
     }
+}
+
+// === impl RegistryAuth ===
+
+/// BuildKit falls back to `credentials` when the calls about tokens are not implemented.
+#[tonic::async_trait]
+impl filesync::auth_server::Auth for RegistryAuth {
+    async fn credentials(
+        &self,
+        request: Request<filesync::CredentialsRequest>,
+    ) -> Result<Response<filesync::CredentialsResponse>, Status> {
+        let mut response = filesync::CredentialsResponse::default();
+        if let Some(logins) = &self.0
+            && let Some(login) = logins.login(&normal_registry(&request.into_inner().host)).await
+        {
+            response.secret = login.password.to_string();
+            response.username = if login.username == TOKEN_USER { String::new() } else { login.username };
+        }
+        Ok(Response::new(response))
+    }
+
+    async fn fetch_token(
+        &self,
+        _: Request<filesync::FetchTokenRequest>,
+    ) -> Result<Response<filesync::FetchTokenResponse>, Status> {
+        Err(no_tokens())
+    }
+
+    async fn get_token_authority(
+        &self,
+        _: Request<filesync::GetTokenAuthorityRequest>,
+    ) -> Result<Response<filesync::GetTokenAuthorityResponse>, Status> {
+        Err(no_tokens())
+    }
+
+    async fn verify_token_authority(
+        &self,
+        _: Request<filesync::VerifyTokenAuthorityRequest>,
+    ) -> Result<Response<filesync::VerifyTokenAuthorityResponse>, Status> {
+        Err(no_tokens())
+    }
+}
+
+fn no_tokens() -> Status {
+    Status::unimplemented("the engine fetches tokens itself")
 }
 
 // === impl SshAgents ===

@@ -4,18 +4,18 @@
 
 use super::files::Tree;
 use super::progress::Progress;
-use super::session::{FileService, SecretStore, SshAgents};
-use super::{BuildError, BuildLine, Recipe, frontend};
-use crate::runtime::RuntimeError;
-use crate::runtime::docker::DockerRuntime;
+use super::session::{FileService, RegistryAuth, SecretStore, SshAgents};
+use super::{BuildEngine, BuildError, BuildLine, Logins, Recipe, frontend};
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::secrets_server::SecretsServer;
 use bollard_buildkit_proto::moby::buildkit::v1::control_client::ControlClient;
 use bollard_buildkit_proto::moby::buildkit::v1::{CacheOptions, CacheOptionsEntry, SolveRequest, StatusRequest};
+use bollard_buildkit_proto::moby::filesync::v1::auth_server::AuthServer;
 use bollard_buildkit_proto::moby::filesync::v1::file_sync_server::FileSyncServer;
 use bollard_buildkit_proto::moby::sshforward::v1::ssh_server::SshServer;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper_util::rt::TokioIo;
-use proto::build::{BuildContext, BuildNetwork, BuildSpec, CacheEntry};
+use proto_model::build::{BuildContext, BuildNetwork, BuildSpec, CacheEntry};
+use shipping::engine::{BuildSession, EngineError};
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ use tonic::transport::{Channel, Endpoint, Server};
 const CONTEXT: &str = "context";
 const DOCKERFILE: &str = "dockerfile";
 /// The gRPC methods that our session advertises to BuildKit.
-const METHODS: [&str; 4] = [
+const METHODS: [&str; 5] = [
+    "/moby.filesync.v1.Auth/Credentials",
     "/moby.filesync.v1.FileSync/DiffCopy",
     "/moby.buildkit.secrets.v1.Secrets/GetSecret",
     "/moby.sshforward.v1.SSH/CheckAgent",
@@ -36,15 +37,17 @@ const METHODS: [&str; 4] = [
 ];
 /// Largest message read from BuildKit, in bytes: its own limit.
 const MESSAGE_MAX: usize = 16 << 20;
+/// Longest time without output. Steps may compute silently for a long time.
+const SILENCE: Duration = Duration::from_secs(600);
 /// How long to wait for remaining status updates after the build has ended.
 const LAST_WORDS: Duration = Duration::from_secs(3);
 
 /// Runs the build and returns once the image is tagged. `texts`: in-memory files to add to the context.
 pub(super) async fn solve(
-    runtime: &DockerRuntime,
+    engine: &dyn BuildEngine,
     spec: &BuildSpec,
-    recipe: Option<Recipe>,
-    texts: Vec<(String, String)>,
+    (recipe, texts): (Option<Recipe>, Vec<(String, String)>),
+    logins: Option<Arc<dyn Logins>>,
     say: &mut (dyn FnMut(BuildLine) + Send),
 ) -> Result<(), BuildError> {
     let session = identity()?;
@@ -52,15 +55,14 @@ pub(super) async fn solve(
     let syntax = recipe.as_ref().and_then(|recipe| frontend(&recipe.text)).map(str::to_owned);
     let ended = CancellationToken::new();
     let _end = ended.clone().drop_guard();
-    let stream = open_session(runtime, spec, &session).await?;
-    tokio::spawn(serve(stream, trees(spec, recipe, texts), spec.clone(), ended));
-    let control = control(runtime).await?;
+    let stream = open_session(engine, spec, &session).await?;
+    tokio::spawn(serve(stream, trees(spec, recipe, texts), spec.clone(), RegistryAuth(logins), ended));
+    let control = control(engine).await?;
     let mut progress = Progress::default();
-    let solved = follow(runtime, control, request, &mut |news| progress.take(news, say)).await?;
+    let solved = follow(control, request, &mut |news| progress.take(news, say)).await?;
     let Err(status) = solved else { return Ok(()) };
     if std::error::Error::source(&status).is_some() {
-        let cause = status.message().to_owned();
-        return Err(RuntimeError::Unreachable { endpoint: runtime.endpoint().to_owned(), cause }.into());
+        return Err(BuildError::Broken(format!("the connection to the engine is lost: {}", status.message())));
     }
     let (step, tail) = progress.failure();
     let cause = cause(status.message(), syntax.as_deref().filter(|_| step.is_empty()));
@@ -71,7 +73,6 @@ type BuildStatus = bollard_buildkit_proto::moby::buildkit::v1::StatusResponse;
 
 /// Calls `Solve` and passes status updates to `take` until both the call and the status stream have ended.
 async fn follow(
-    runtime: &DockerRuntime,
     control: ControlClient<Channel>,
     request: SolveRequest,
     take: &mut (dyn FnMut(BuildStatus) + Send),
@@ -81,12 +82,13 @@ async fn follow(
     let mut solving = pin!(async move { solver.solve(request).await.map(|_| ()) });
     let news = stream::once(async move { watcher.status(about).await.map(tonic::Response::into_inner) }).try_flatten();
     let mut news = pin!(news.take_while(|news| std::future::ready(news.is_ok())).fuse());
-    let silence = runtime.build_silence();
     let answer = loop {
         tokio::select! {
             Some(Ok(said)) = news.next() => take(said),
             answer = &mut solving => break answer,
-            () = tokio::time::sleep(silence) => return Err(super::super::docker::silent(silence).into()),
+            () = tokio::time::sleep(SILENCE) => {
+                return Err(BuildError::Broken(format!("it has printed nothing for {} s", SILENCE.as_secs())));
+            }
         }
     };
     // Drain the status stream; BuildKit closes it after the last update.
@@ -101,36 +103,30 @@ async fn follow(
 
 fn identity() -> Result<String, BuildError> {
     let mut bytes = [0_u8; 16];
-    let failed = |e: getrandom::Error| RuntimeError::Refused { call: "build an image", cause: e.to_string() };
-    getrandom::fill(&mut bytes).map_err(failed)?;
+    getrandom::fill(&mut bytes).map_err(|e| BuildError::Broken(e.to_string()))?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }
 
-fn without_buildkit(runtime: &DockerRuntime) -> impl Fn(RuntimeError) -> BuildError {
-    let endpoint = runtime.endpoint().to_owned();
-    move |error| match error {
-        RuntimeError::NotFound { .. } => BuildError::NoBuildKit { endpoint: endpoint.clone() },
+fn without_buildkit(error: EngineError) -> BuildError {
+    match error {
+        EngineError::Refused { status: 404 | 405, .. } => BuildError::NoBuildKit,
         other => other.into(),
     }
 }
 
 /// Opens the connection for BuildKit's callbacks. The shared key is per context, so unchanged files are not resent.
-async fn open_session(runtime: &DockerRuntime, spec: &BuildSpec, id: &str) -> Result<UnixStream, BuildError> {
-    let shared = proto::digest::short_hash(&format!("{:?}", spec.context));
-    let mut headers = vec![
-        ("X-Docker-Expose-Session-Uuid", id),
-        ("X-Docker-Expose-Session-Name", "wherry"),
-        ("X-Docker-Expose-Session-Sharedkey", shared.as_str()),
-    ];
-    headers.extend(METHODS.map(|method| ("X-Docker-Expose-Session-Grpc-Method", method)));
-    runtime.upgraded("/session", &headers).await.map_err(without_buildkit(runtime))
+async fn open_session(engine: &dyn BuildEngine, spec: &BuildSpec, id: &str) -> Result<UnixStream, BuildError> {
+    let shared_key = proto_model::digest::short_hash(&format!("{:?}", spec.context));
+    let session = BuildSession { id: id.to_owned(), shared_key, methods: METHODS.map(str::to_owned).into() };
+    engine.connect(Some(&session)).await.map_err(without_buildkit)
 }
 
-async fn serve(stream: UnixStream, files: FileService, spec: BuildSpec, ended: CancellationToken) {
+async fn serve(stream: UnixStream, files: FileService, spec: BuildSpec, auth: RegistryAuth, ended: CancellationToken) {
     // BuildKit closes a session that does not answer gRPC health checks.
     let (_, health) = tonic_health::server::health_reporter();
     let served = Server::builder()
         .add_service(health)
+        .add_service(AuthServer::new(auth))
         .add_service(FileSyncServer::new(files))
         .add_service(SecretsServer::new(SecretStore(spec.secrets)))
         .add_service(SshServer::new(SshAgents(spec.ssh)))
@@ -138,21 +134,19 @@ async fn serve(stream: UnixStream, files: FileService, spec: BuildSpec, ended: C
             stream::iter([Ok::<_, std::io::Error>(stream)]).chain(stream::pending()),
             ended.cancelled_owned(),
         );
-    if let Err(error) = served.await {
-        tracing::debug!(%error, "the session of a build ended early");
-    }
+    // If the session ends early, so does the build, and it says why.
+    let _ = served.await;
 }
 
-async fn control(runtime: &DockerRuntime) -> Result<ControlClient<Channel>, BuildError> {
-    let stream = runtime.upgraded("/grpc", &[]).await.map_err(without_buildkit(runtime))?;
+async fn control(engine: &dyn BuildEngine) -> Result<ControlClient<Channel>, BuildError> {
+    let stream = engine.connect(None).await.map_err(without_buildkit)?;
     let mut stream = Some(TokioIo::new(stream));
     // The URI is ignored, as the stream is already open. No reconnect: a build dies with its connection.
     let connect = tower::service_fn(move |_: tonic::codegen::http::Uri| {
         std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the engine closed the connection")))
     });
     let channel = Endpoint::from_static("http://engine.docker").connect_with_connector(connect).await;
-    let endpoint = runtime.endpoint().to_owned();
-    let channel = channel.map_err(|e| RuntimeError::Unreachable { endpoint, cause: proto::chain::in_one_line(&e) })?;
+    let channel = channel.map_err(|e| BuildError::Broken(proto_model::chain::in_one_line(&e)))?;
     Ok(ControlClient::new(channel).max_decoding_message_size(MESSAGE_MAX))
 }
 
@@ -222,8 +216,8 @@ fn attributes(spec: &BuildSpec, recipe: Option<&Recipe>) -> BTreeMap<String, Str
     }
     match (recipe, &spec.dockerfile) {
         (Some(recipe), _) => set("filename", recipe.name.clone()),
-        (None, proto::build::Dockerfile::Path(path)) => set("filename", path.display().to_string()),
-        (None, proto::build::Dockerfile::Inline(_)) => {}
+        (None, proto_model::build::Dockerfile::Path(path)) => set("filename", path.display().to_string()),
+        (None, proto_model::build::Dockerfile::Inline(_)) => {}
     }
     spec.args.iter().for_each(|(name, value)| set(&format!("build-arg:{name}"), value.clone()));
     spec.labels.iter().for_each(|(name, value)| set(&format!("label:{name}"), value.clone()));
@@ -286,8 +280,8 @@ fn cause(words: &str, frontend: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proto::build::Dockerfile;
-    use proto::spec::{HostEntry, Ulimit};
+    use proto_model::build::Dockerfile;
+    use proto_model::spec::{HostEntry, Ulimit};
 
     fn told(spec: &BuildSpec) -> String {
         let recipe = Recipe { name: "Dockerfile".to_owned(), text: String::new(), ignore: None };

@@ -227,7 +227,7 @@ fn place_in(written: &str, unset: &Unset) -> usize {
 fn remark_in(line: &str) -> Option<usize> {
     let mut before = 'x';
     line.char_indices().find_map(|(at, c)| {
-        let is_remark = c == '#' && before.is_whitespace();
+        let is_remark = c == '#' && before == ' ';
         before = c;
         is_remark.then_some(at)
     })
@@ -344,7 +344,7 @@ mod tests {
             "# comment\n\n  A=1 # said\nB=a#b\nC=#ff8800\nD=\n",
             &[("A", "1"), ("B", "a#b"), ("C", "#ff8800"), ("D", "")],
         );
-        check("A= # later\nB=\"a # b\" # c\nC=1\t#x # y", &[("A", ""), ("B", "a # b"), ("C", "1")]);
+        check("A= # later\nB=\"a # b\" # c\nC=1\t#x # y", &[("A", ""), ("B", "a # b"), ("C", "1\t#x")]);
         let found = read("A=1\nB = #fff\n");
         let said: Vec<_> = found.remarks.iter().map(|(at, text)| format!("{}:{} {text}", at.line, at.col)).collect();
         assert_eq!(said, ["2:5 `B` is empty: `#fff` after a space is a comment; write it in quotes"]);

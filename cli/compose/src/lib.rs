@@ -25,7 +25,7 @@ mod words;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,6 +39,7 @@ pub use canonical::{Config, Document, config};
 pub use check::{CheckReport, KeyReport, KeyVerdict, Support, check};
 pub use files::{Disk, ENV_FILES_VARIABLE, chosen};
 pub use problem::{Notice, Position, Problem};
+pub use project::absolute;
 pub use spans::Spans;
 pub use words::split_command;
 
@@ -112,6 +113,12 @@ pub struct Loaded {
     pub blobs: Vec<Blob>,
     /// The images to build, by service.
     pub builds: BTreeMap<ServiceName, BuildSpec>,
+    /// The project's directory, absolute.
+    pub dir: PathBuf,
+    /// The sources of the bind mounts that mean this machine and not a node, made absolute as in `spec`.
+    pub relative_paths: BTreeSet<String>,
+    /// The cluster's name of each `external` config and secret that a service uses, by kind and key.
+    pub external: BTreeMap<(BlobKind, String), String>,
     /// Warnings and notes, sorted by position.
     pub notices: Vec<Notice>,
     /// The source position of each field, to locate errors that the server reports.
@@ -164,6 +171,10 @@ impl Loaded {
         for service in spec.services.values_mut().filter(|s| !s.container.files.is_empty()) {
             for file in &mut Arc::make_mut(&mut service.container).files {
                 file.digest = digest(file.kind, &file.name)?;
+                // The cluster stores them all as secrets.
+                if self.external.contains_key(&(file.kind, file.name.clone())) {
+                    file.kind = BlobKind::Secret;
+                }
             }
         }
         Ok(spec)
@@ -176,10 +187,13 @@ pub fn load(options: &LoadOptions, sources: &dyn Sources) -> Result<Loaded, Vec<
     let assembled = assemble::assemble(options, &mut cx);
     let lowered = assembled.as_ref().and_then(|a| lower::lower(&a.root, &mut cx, a.name.as_ref()));
     let files = cx.names();
+    let dir = cx.dir(tree::Mark::default()).to_owned();
+    let (relative_paths, external) = (std::mem::take(&mut cx.relative_paths), std::mem::take(&mut cx.external));
     let (problems, notices) = cx.finish();
     match (assembled, lowered) {
         (Some(assembled), Some((spec, blobs, builds))) if problems.is_empty() => {
-            Ok(Loaded { spec, blobs, builds, notices, spans: Spans::of(&assembled.root, files) })
+            let spans = Spans::of(&assembled.root, files);
+            Ok(Loaded { spec, blobs, builds, dir, relative_paths, external, notices, spans })
         }
         _ if !problems.is_empty() => Err(problems),
         _ => Err(vec![nameless(files.first().cloned().unwrap_or_default())]),

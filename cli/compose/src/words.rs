@@ -15,7 +15,7 @@ pub struct Words {
     pub shell_character: Option<char>,
 }
 
-/// Splits a command line as a shell would, without expanding anything. Error: a quote is not closed.
+/// Splits a command line as Compose does, without expanding anything. Error: a quote is not closed.
 pub fn split_command(text: &str) -> Result<Words, String> {
     let mut words = Vec::new();
     let mut shell_character = None;
@@ -49,11 +49,8 @@ fn quoted(chars: &mut std::str::Chars<'_>, word: &mut String, quote: char) -> Re
     while let Some(c) = chars.next() {
         match c {
             c if c == quote => return Ok(()),
-            '\\' if quote == '"' => match chars.next() {
-                Some(escaped @ ('"' | '\\' | '$' | '`')) => word.push(escaped),
-                Some(other) => word.extend(['\\', other]),
-                None => {}
-            },
+            // Unlike a shell, Compose drops it before any character.
+            '\\' if quote == '"' => word.extend(chars.next()),
             c => word.push(c),
         }
     }
@@ -223,7 +220,7 @@ mod tests {
         for (text, want) in [
             ("nginx -g 'daemon off;'", vec!["nginx", "-g", "daemon off;"]),
             ("a  \"b c\"d e\\ f ''", vec!["a", "b cd", "e f", ""]),
-            ("echo \"a\\\"b\\n\" '\\n'", vec!["echo", "a\"b\\n", "\\n"]),
+            ("echo \"a\\\"b\\n\" '\\n'", vec!["echo", "a\"bn", "\\n"]),
             ("", vec![]),
         ] {
             let split = split_command(text).expect("closed");

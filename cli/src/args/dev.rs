@@ -33,6 +33,7 @@ pub struct DevArgs {
     /// net-raw, security-opt, engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup,
     /// host-network; host-paths it has
     #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',', hide_env_values = true)]
+    #[arg(value_parser = Permission::of_node)]
     pub allow: Vec<Permission>,
     /// A label of its node, for placement; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]

@@ -126,7 +126,7 @@ pub struct RotateKeyArgs {
 }
 
 /// Options shared by `ctl cluster init` and `ctl cluster join`.
-#[derive(Debug, ClapArgs)]
+#[derive(Debug, Clone, ClapArgs)]
 pub struct HostArgs {
     /// Keep all of it below this directory and start plain processes, also where systemd runs
     #[arg(long, value_name = "DIR")]
@@ -134,9 +134,14 @@ pub struct HostArgs {
     /// The Docker Engine [default: unix:///var/run/docker.sock]
     #[arg(long, value_name = "URL", env = "DOCKER_HOST", hide_env_values = true)]
     pub docker: Option<String>,
-    /// What containers on this host may ask for, as of `agent`
+    /// What containers on this host may ask for, as of `agent`; `cluster` leaves it to the cluster's admin
     #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',', hide_env_values = true)]
+    #[arg(value_parser = Permission::of_node)]
     pub allow: Vec<Permission>,
+    /// What they never get on this host, even if the cluster's admin grants it
+    #[arg(long, value_name = "WORDS", env = "WHERRY_DENY", value_delimiter = ',', hide_env_values = true)]
+    #[arg(value_parser = Permission::of_denial)]
+    pub deny: Vec<Permission>,
     /// A label of this node, for placement; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]
     pub labels: Vec<(String, String)>,

@@ -1,8 +1,11 @@
-//! Commands that read a Compose file: `apply`, `plan`, `check` and `config`.
+//! Commands that read a Compose file: `apply`, `plan`, `build`, `pull`, `check` and `config`.
 
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, ValueEnum};
+
+use proto::needs::Permission;
+use proto::spec::DirectoryMode;
 
 use super::options::{DataFormat, DataOutput, Format, ManifestArgs, Output, Waiting};
 
@@ -24,6 +27,8 @@ pub struct ApplyArgs {
     #[arg(long, value_name = "N")]
     pub expect_release: Option<u64>,
     #[command(flatten)]
+    pub ship: ShipArgs,
+    #[command(flatten)]
     pub waiting: Waiting,
     #[command(flatten)]
     pub output: DataOutput,
@@ -42,6 +47,7 @@ impl ApplyArgs {
             prune: self.prune,
             take_over: self.take_over,
             exit_code: false,
+            ship: self.ship.clone(),
             output: Output { format },
         }
     }
@@ -62,7 +68,61 @@ pub struct PlanArgs {
     #[arg(long)]
     pub exit_code: bool,
     #[command(flatten)]
+    pub ship: ShipArgs,
+    #[command(flatten)]
     pub output: Output,
+}
+
+/// The answers that `apply` would otherwise ask for, and whether it builds.
+#[derive(Debug, Clone, Default, ClapArgs)]
+pub struct ShipArgs {
+    /// Build also where `image` names one that exists
+    #[arg(long, conflicts_with = "no_build")]
+    pub build: bool,
+    /// Build nothing; use the images that were built last
+    #[arg(long)]
+    pub no_build: bool,
+    /// What a writable directory such as ./data becomes: send (with every release), fill (a volume, once), empty (a new
+    /// volume) or host (this node's path); without PATH, for each that has no answer yet
+    #[arg(long = "directory", value_name = "[PATH=]MODE", value_parser = directory_answer)]
+    pub directories: Vec<(Option<String>, DirectoryMode)>,
+    /// Grant the project these permissions, separated by commas; needs an admin
+    #[arg(long, value_name = "WORDS", value_delimiter = ',', value_parser = Permission::of_project)]
+    pub allow: Vec<Permission>,
+    /// If a registry refuses the cluster, store this machine's login for the project
+    #[arg(long)]
+    pub with_registry_auth: bool,
+}
+
+fn directory_answer(text: &str) -> Result<(Option<String>, DirectoryMode), String> {
+    let (path, word) = text.rsplit_once('=').map_or((None, text), |(path, word)| (Some(path.to_owned()), word));
+    Ok((path, word.parse()?))
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = BUILD_HELP)]
+pub struct BuildArgs {
+    /// Only these services [default: all that have `build`]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+    #[command(flatten)]
+    pub manifest: ManifestArgs,
+    /// Do not use the build cache
+    #[arg(long)]
+    pub no_cache: bool,
+    /// Look for newer base images
+    #[arg(long)]
+    pub pull: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = PULL_HELP)]
+pub struct PullArgs {
+    /// Only these services [default: all whose image comes from a registry]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+    #[command(flatten)]
+    pub manifest: ManifestArgs,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -142,7 +202,20 @@ EXAMPLES
   ctl apply -f shop.yaml -f prod.yaml --timeout 2m
   ctl apply --profile debug    and the services of that profile
   ctl apply --prune            and remove what the file no longer has
+  ctl apply --directory ./data=fill --allow host-paths
   cat shop.yaml | ctl apply -f - -p shop --no-wait";
+
+const BUILD_HELP: &str = "\
+The cluster keeps an image that no release uses for an hour.
+
+EXAMPLES
+  ctl build --no-cache web
+  ctl apply --no-build         and roll it out";
+
+const PULL_HELP: &str = "\
+EXAMPLES
+  ctl pull && ctl apply        update all images that have a newer build
+  ctl pull db";
 
 const PLAN_HELP: &str = "\
 EXAMPLES
@@ -157,7 +230,7 @@ secrets are not shown.";
 const CHECK_HELP: &str = "\
 Each key is honoured, translated (it means something else here, or nothing) or
 refused, with its place and what to write instead. Exit 0 if `ctl apply` would
-take the file, 1 if not.
+take the file, 1 if not. What only a cluster can decide is listed at the end.
 
 EXAMPLES
   ctl check                    the Compose file in this directory

@@ -9,6 +9,7 @@ mod host;
 mod maintenance;
 mod manifest;
 mod options;
+mod project;
 mod query;
 mod recovery;
 mod service;
@@ -28,6 +29,7 @@ pub use host::*;
 pub use maintenance::*;
 pub use manifest::*;
 pub use options::*;
+pub use project::*;
 pub use query::*;
 pub use recovery::*;
 pub use service::*;
@@ -81,6 +83,10 @@ pub enum Command {
     Config(ConfigArgs),
     /// Show what apply would do, without doing it
     Plan(PlanArgs),
+    /// Build a Compose file's images and upload them, without applying it
+    Build(BuildArgs),
+    /// Fetch newer images from their registries, for the next apply
+    Pull(PullArgs),
     /// List projects, services, tasks, nodes, ...
     Get(GetArgs),
     /// List tasks: what runs where
@@ -119,6 +125,12 @@ pub enum Command {
     Rollout(RolloutArgs),
     /// Remove a project or a service
     Delete(DeleteArgs),
+    /// Log the cluster in to image registries
+    Registry(RegistryArgs),
+    /// Store secrets and configs for `external: true`
+    Secret(SecretArgs),
+    /// Grant a project privileges, such as host paths
+    Permission(PermissionArgs),
     /// Make, list and revoke join tokens
     Token(TokenArgs),
     /// List and revoke operators
@@ -158,8 +170,6 @@ pub enum Command {
     Ls(IgnoredArgs),
     #[command(hide = true)]
     Status(IgnoredArgs),
-    #[command(hide = true)]
-    Build(IgnoredArgs),
 }
 
 /// Swallows the arguments of a Docker-style command that ctl only answers with a hint.

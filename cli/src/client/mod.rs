@@ -18,8 +18,8 @@ use proto::v1::{self, control_client::ControlClient};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
+use transport::Channel;
 
 use crate::context::Contexts;
 
@@ -27,6 +27,7 @@ mod error;
 mod hosts;
 mod images;
 pub mod logs;
+mod projects;
 mod recovery;
 mod services;
 pub mod streams;
@@ -104,6 +105,16 @@ impl Client {
         Ok(Client { _keeper: Some(Arc::new(AbortOnDropHandle::new(tokio::spawn(keeper)))), ..client })
     }
 
+    /// Connects as a program, which shows its token with each call and enrols nothing.
+    pub async fn with_token(remote: Remote, token: &str) -> Result<Client, CallError> {
+        let place = ClusterAddress::Variable(remote.shown());
+        if let Err(e) = remote.connect().await {
+            return Err(CallError::Unreachable { place, cause: proto::peer::explain(&e) });
+        }
+        let token = transport::Authorization::bearer(token);
+        Ok(Client::on(Transport::Program { remote: Arc::new(remote), token }, place))
+    }
+
     fn on(transport: Transport, place: ClusterAddress) -> Client {
         Client {
             transport,
@@ -125,7 +136,7 @@ impl Client {
     pub fn socket(&self) -> Option<&Path> {
         match &self.place {
             ClusterAddress::Socket(path) => Some(path),
-            ClusterAddress::Context { .. } => None,
+            ClusterAddress::Context { .. } | ClusterAddress::Variable(_) => None,
         }
     }
 
@@ -254,52 +265,6 @@ impl Client {
     pub async fn logs(&self, request: v1::LogsRequest) -> Result<Incoming<v1::LogChunk>, CallError> {
         let is_endless = request.query.is_some_and(|query| query.follow);
         self.stream("reading logs", request, is_endless, async |mut c, r| c.logs(r).await).await
-    }
-
-    /// Uploads a config or secret; returns its digest.
-    pub async fn put_blob(&self, kind: v1::BlobKind, content: Vec<u8>) -> Result<String, CallError> {
-        let request = v1::PutBlobRequest { request: self.next_id(), kind: kind.into(), content, digest_only: false };
-        let response = self.change("uploading a file", request, async |mut c, r| c.put_blob(r).await).await?;
-        Ok(response.digest)
-    }
-
-    /// Creates or updates a project. `prune` removes services that the spec lacks. With `expected_release`, fails
-    /// unless that is the current release (0 for a new project).
-    pub async fn apply(
-        &self,
-        project: v1::ProjectSpec,
-        prune: bool,
-        expected_release: Option<u64>,
-    ) -> Result<v1::ApplyProjectResponse, CallError> {
-        let (request, project) = (self.next_id(), Some(project));
-        let request = v1::ApplyProjectRequest {
-            request,
-            project,
-            expected_release,
-            prune,
-            wait_for_capacity: true,
-            take_over: false,
-        };
-        self.change("applying the project", request, async |mut c, r| c.apply_project(r).await).await
-    }
-
-    /// A dry run of `apply`.
-    pub async fn plan(
-        &self,
-        project: v1::ProjectSpec,
-        prune: bool,
-        take_over: bool,
-    ) -> Result<v1::PlanProjectResponse, CallError> {
-        let project = Some(project);
-        let request =
-            v1::ApplyProjectRequest { project, prune, wait_for_capacity: true, take_over, ..Default::default() };
-        self.read("planning the project", request, async |mut c, r| c.plan_project(r).await).await
-    }
-
-    /// The digest a config or secret would have; nothing is stored.
-    pub async fn digest(&self, kind: v1::BlobKind, content: Vec<u8>) -> Result<String, CallError> {
-        let request = v1::PutBlobRequest { request: None, kind: kind.into(), content, digest_only: true };
-        Ok(self.read("asking for a file's digest", request, async |mut c, r| c.put_blob(r).await).await?.digest)
     }
 
     pub async fn delete_project(&self, project: &str, volumes: bool) -> Result<v1::ChangeResponse, CallError> {

@@ -1,8 +1,8 @@
 //! The calls of the gRPC service `Recovery`.
 
+use super::transport::Channel;
 use proto::v1;
 use proto::v1::recovery_client::RecoveryClient;
-use tonic::transport::Channel;
 
 use super::{CallError, Client};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::transport::Channel;
 use proto::v1;
 use proto::v1::history_client::HistoryClient;
 use proto::v1::services_client::ServicesClient;
-use tonic::transport::Channel;
 
 use super::{CallError, Client};
 

@@ -13,7 +13,7 @@ use super::{Client, transport};
 use crate::exit::{Exit, Failure};
 use crate::name::ResolvedName;
 
-const OPENING: &str = "connecting to the container";
+const OPENING: &str = "opening a stream to a node";
 /// Above the server's own limit, so that its message arrives.
 const OPEN_WITHIN: Duration = Duration::from_secs(35);
 
@@ -34,6 +34,11 @@ impl Client {
 
     pub async fn open_volume(&self, copy: v1::CopyVolumeAction) -> Result<TaskStream, Failure> {
         self.open_with(None, None, Action::CopyVolume(copy)).await
+    }
+
+    /// Opens a stream that leads to a node of the server's choice, or to one that the action names.
+    pub async fn open_action(&self, action: Action) -> Result<TaskStream, Failure> {
+        self.open_with(None, None, action).await
     }
 
     /// Returns when the step is done.
@@ -59,9 +64,14 @@ impl Client {
                 Action::CopyVolume(_) => tasks.copy_volume(inputs).await,
                 Action::TakeOver(_) => tasks.take_over(inputs).await,
                 Action::CopyOut(_) => tasks.copy_out(inputs).await,
-                Action::Usage(_) | Action::PreviousLogs(_) | Action::MeasureData(_) => {
-                    Err(Status::invalid_argument("only servers ask that"))
-                }
+                Action::PutArtifact(_) => tasks.put_artifact(inputs).await,
+                Action::Build(_) => tasks.build(inputs).await,
+                Action::Usage(_)
+                | Action::PreviousLogs(_)
+                | Action::MeasureData(_)
+                | Action::ReadLayer(_)
+                | Action::Import(_)
+                | Action::Pull(_) => Err(Status::invalid_argument("only servers ask that")),
                 Action::PortForward(_) => tasks.port_forward(inputs).await,
             }
         });

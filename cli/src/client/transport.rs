@@ -1,4 +1,4 @@
-//! The gRPC channel to a cluster: a local unix socket, or TLS with the current client certificate.
+//! The gRPC channel to a cluster: a local unix socket, or TLS with the current client certificate or a program's token.
 //!
 //! Called by `client`, which interprets the responses.
 
@@ -11,13 +11,43 @@ use proto::peer::Remote;
 use proto::v1;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
-use tonic::transport::{Channel, Endpoint};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Endpoint;
 use tonic::{Code, Status, Streaming};
 
 use crate::context::Contexts;
 
 /// HTTP/2 keepalive interval and timeout for remote servers.
 const KEEPALIVE: Duration = Duration::from_secs(10);
+
+pub(super) type Channel = InterceptedService<tonic::transport::Channel, Authorization>;
+
+/// Adds a program's token to each call, if there is one.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Authorization(Option<AsciiMetadataValue>);
+
+impl Authorization {
+    pub(super) fn bearer(token: &str) -> Authorization {
+        let mut value: Option<AsciiMetadataValue> = format!("Bearer {}", token.trim()).parse().ok();
+        value.iter_mut().for_each(|value| value.set_sensitive(true));
+        Authorization(value)
+    }
+
+    fn on(&self, channel: tonic::transport::Channel) -> Channel {
+        InterceptedService::new(channel, self.clone())
+    }
+}
+
+impl Interceptor for Authorization {
+    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
+        if let Some(value) = self.0.clone() {
+            request.metadata_mut().insert("authorization", value);
+        }
+        Ok(request)
+    }
+}
 
 /// Which cluster a client talks to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +56,8 @@ pub enum ClusterAddress {
     Socket(PathBuf),
     /// Servers of other hosts.
     Context { name: String, servers: String },
+    /// The servers in `WHERRY_API`.
+    Variable(String),
 }
 
 impl std::fmt::Display for ClusterAddress {
@@ -33,6 +65,7 @@ impl std::fmt::Display for ClusterAddress {
         match self {
             ClusterAddress::Socket(path) => write!(f, "{}", path.display()),
             ClusterAddress::Context { name, servers } => write!(f, "{servers} (context {name})"),
+            ClusterAddress::Variable(servers) => write!(f, "{servers} (WHERRY_API)"),
         }
     }
 }
@@ -43,6 +76,8 @@ pub(super) enum Transport {
     Local(Channel, PathBuf),
     /// Over TLS, authenticated with the context's certificate.
     Remote { remote: Arc<Remote>, name: String, contexts: Contexts },
+    /// Over TLS, authenticated with a token.
+    Program { remote: Arc<Remote>, token: Authorization },
 }
 
 /// A response stream. An endless one is interrupted when the client certificate is renewed, so that the caller reopens
@@ -60,7 +95,8 @@ impl Transport {
     pub(super) fn channel(&self) -> Channel {
         match self {
             Transport::Local(channel, _) => channel.clone(),
-            Transport::Remote { remote, .. } => remote.channel(remote_endpoint()),
+            Transport::Remote { remote, .. } => Authorization(None).on(remote.channel(remote_endpoint())),
+            Transport::Program { remote, token } => token.on(remote.channel(remote_endpoint())),
         }
     }
 
@@ -68,7 +104,8 @@ impl Transport {
     pub(super) fn new_channel(&self) -> Channel {
         match self {
             Transport::Local(_, socket) => unix_channel(socket),
-            Transport::Remote { remote, .. } => remote.new_channel(remote_endpoint()),
+            Transport::Remote { remote, .. } => Authorization(None).on(remote.new_channel(remote_endpoint())),
+            Transport::Program { remote, token } => token.on(remote.new_channel(remote_endpoint())),
         }
     }
 
@@ -76,7 +113,9 @@ impl Transport {
     pub(super) fn turn(&self) -> (u64, usize) {
         match self {
             Transport::Local(..) => (0, 1),
-            Transport::Remote { remote, .. } => (remote.turn(), remote.addresses().len()),
+            Transport::Remote { remote, .. } | Transport::Program { remote, .. } => {
+                (remote.turn(), remote.addresses().len())
+            }
         }
     }
 
@@ -84,7 +123,7 @@ impl Transport {
     /// `Unauthenticated`, which a removed server relays when its peers reject it.
     pub(super) fn pass_over(&self, turn: u64, status: &Status) -> bool {
         let of_the_server = matches!(status.code(), Code::Unavailable | Code::Unauthenticated);
-        if let (Transport::Remote { remote, .. }, true) = (self, of_the_server) {
+        if let (Transport::Remote { remote, .. } | Transport::Program { remote, .. }, true) = (self, of_the_server) {
             remote.pass_over(turn);
         }
         of_the_server
@@ -100,7 +139,7 @@ impl Transport {
     /// A watch that fires when the client certificate changes. Take it before opening a stream.
     pub(super) fn shown(&self) -> Option<watch::Receiver<u64>> {
         match self {
-            Transport::Local(..) => None,
+            Transport::Local(..) | Transport::Program { .. } => None,
             Transport::Remote { remote, .. } => Some(remote.shown_now()),
         }
     }
@@ -116,7 +155,7 @@ pub(super) fn unix_channel(socket: &Path) -> Channel {
         let path = path.clone();
         async move { UnixStream::connect(path).await.map(TokioIo::new) }
     });
-    Endpoint::from_static("http://wherry.local").connect_with_connector_lazy(connector)
+    Authorization(None).on(Endpoint::from_static("http://wherry.local").connect_with_connector_lazy(connector))
 }
 
 /// Maps broken-connection errors to `Unavailable`, whichever code tonic gave them.

@@ -14,13 +14,14 @@ use proto::v1;
 use super::readiness::WaitGoal;
 use super::wait::{self, WaitOutcome};
 use super::{report, submit};
-use crate::args::{ApplyArgs, DataFormat, Waiting};
+use crate::args::{ApplyArgs, DataFormat, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
 use crate::output::views;
 use crate::session::Session;
+use crate::ship::Purpose;
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
     if args.dry_run {
@@ -36,9 +37,9 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
         cluster_since_unix_ms: None,
     };
     if !args.take_over {
-        return send(session, &client, loaded, asked).await;
+        return Box::pin(send(session, &client, loaded, &args.ship, asked)).await;
     }
-    let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded)).await?;
+    let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded, &args.ship)).await?;
     match Box::pin(await_release(session, &client, &spec, &answer, asked)).await {
         Ok(exit) => Ok(retired.explain(session, exit)),
         Err(failure) => Err(Box::pin(retired.undo(session, &client, answer.release, failure)).await),
@@ -73,10 +74,20 @@ pub async fn send(
     session: &mut Session,
     client: &Client,
     loaded: Loaded,
+    ship: &ShipArgs,
     asked: ApplyOptions,
 ) -> Result<Exit, Failure> {
-    let (spec, answer) = submit::apply(session, client, loaded, asked.prune, asked.expected_release).await?;
-    await_release(session, client, &spec, &answer, asked).await
+    let prepared =
+        Box::pin(submit::prepare(session, client, &loaded, ship, Purpose::Apply, asked.waiting.no_wait)).await?;
+    if !prepared.grants.is_empty() {
+        // A release that would be refused gets no grants.
+        prepared.plan(client, &loaded, asked.prune, false).await?;
+        prepared.grant(session, client).await?;
+    }
+    let answer = client.apply((&prepared.spec).into(), asked.prune, asked.expected_release).await;
+    let answer = answer.map_err(|error| submit::locate(error, &loaded))?;
+    session.terminal.server_notes(&answer.notices);
+    await_release(session, client, &prepared.spec, &answer, asked).await
 }
 
 async fn await_release(

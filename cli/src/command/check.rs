@@ -14,6 +14,7 @@ use crate::name::plural;
 use crate::output::json::{to_json, to_yaml};
 use crate::output::style::{BAD, BOLD, DIM, GOOD, MOVING, paint};
 use crate::session::Session;
+use crate::ship::conditions::{self, Condition};
 
 /// The JSON and YAML output. Stable: fields may be added, but never renamed or removed.
 #[derive(Debug, Serialize)]
@@ -29,6 +30,9 @@ struct Report<'c> {
     items: Vec<Item<'c>>,
     /// Notices that belong to no single key.
     remarks: Vec<Remark<'c>>,
+    /// What must hold of the cluster for `ctl apply` to take it.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    conditions: &'c [Condition],
 }
 
 #[derive(Debug, Serialize)]
@@ -63,13 +67,14 @@ pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
         None => args.manifest.clone(),
     };
     let checked = compose::check(&manifest_loader::options(session, &manifest)?, &Disk);
+    let conditions = checked.loaded.as_ref().map(conditions::of).unwrap_or_default();
     let shown: Vec<&KeyReport> =
         checked.keys.iter().filter(|key| !args.quiet || key.verdict != Support::Honoured).collect();
     let text = match args.output.format {
-        Format::Json => to_json(&report(&checked, &shown)),
-        Format::Yaml => to_yaml(&report(&checked, &shown)),
+        Format::Json => to_json(&report(&checked, &shown, &conditions)),
+        Format::Yaml => to_yaml(&report(&checked, &shown, &conditions)),
         Format::Name => shown.iter().map(|key| format!("{}\n", key.path)).collect(),
-        Format::Table | Format::Wide => lines(&checked, &shown),
+        Format::Table | Format::Wide => lines(&checked, &shown, &conditions),
     };
     session.terminal.print(&text)?;
     let exit = if checked.is_applyable() { Exit::Done } else { Exit::Refused };
@@ -78,7 +83,7 @@ pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport]) -> Report<'c> {
+fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport], conditions: &'c [Condition]) -> Report<'c> {
     let item = |key: &&'c KeyReport| Item {
         name: &key.path,
         state: key.verdict.as_str(),
@@ -90,6 +95,7 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport]) -> Report<'c> {
     let remark = |n: &'c compose::Notice| Remark { file: &n.file, line: n.line, col: n.col, text: &n.text };
     Report {
         kind: "KeyList",
+        conditions,
         project: checked.project.as_ref().map(|name| name.as_str()),
         applyable: checked.is_applyable(),
         honoured: checked.count(Support::Honoured),
@@ -101,7 +107,7 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport]) -> Report<'c> {
 }
 
 /// One line per key with `file:line:col`, verdict and path, followed by its messages.
-fn lines(checked: &CheckReport, shown: &[&KeyReport]) -> String {
+fn lines(checked: &CheckReport, shown: &[&KeyReport], conditions: &[Condition]) -> String {
     let places: Vec<String> = shown.iter().map(|key| place(key)).collect();
     let width = places.iter().map(|place| place.chars().count()).max().unwrap_or(0);
     let verdicts = [Support::Honoured, Support::Translated, Support::Refused];
@@ -125,6 +131,9 @@ fn lines(checked: &CheckReport, shown: &[&KeyReport]) -> String {
     }
     for remark in &checked.remarks {
         let _ = writeln!(text, "{} {remark}", paint(BOLD, "note:"));
+    }
+    for condition in conditions {
+        let _ = writeln!(text, "{} {}", paint(BOLD, "depends on the cluster:"), condition.text);
     }
     text.push_str(&summary(checked));
     text

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use proto::join_token::TokenKind;
+use proto::needs::Permission;
 use proto::peer::{AGENTS_PORT, StoredIdentity, with_port};
 use proto::v1;
 
@@ -45,7 +46,12 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
         return Err(if is_only_node { restore::offer(&layout, failure) } else { failure });
     }
     let listen = default_address(args.listen)?;
-    let program = start_both(session, &args.host, listen, &[], None).await?;
+    // Whoever creates a cluster is its admin. A host that has been a node keeps its policy.
+    let mut host = args.host.clone();
+    if host.allow.is_empty() && processes::id(&layout, Role::Agent).is_none() {
+        host.allow.push(Permission::Cluster);
+    }
+    let program = start_both(session, &host, listen, &[], None).await?;
     let client = Client::connect(&layout.api_socket()).await?;
     let missing = client.adoption().await.ok().filter(|adoption| adoption.paused).map(|adoption| adoption.missing);
     let nodes = args.uses.max(missing.as_ref().map_or(0, |nodes| u32::try_from(nodes.len()).unwrap_or(0)));
@@ -72,6 +78,9 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     let note =
         format!("the next host pastes this line, {times}, within the hour; `{ctl} token create {kind}` makes more");
     session.terminal.say(&paint(DIM, &note));
+    let policy =
+        "with `--allow cluster`, the cluster's admin decides which projects get host paths and other privileges there";
+    session.terminal.say(&paint(DIM, policy));
     let dir = args.host.dir.as_ref().map(|dir| dir.display().to_string());
     session.terminal.line(&next_line(&called(&program), &made.address, &made.token, dir.as_deref()))?;
     Ok(Exit::Done)

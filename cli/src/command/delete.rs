@@ -3,7 +3,6 @@
 //! Asks for confirmation only on a terminal. Keeps named volumes unless `--volumes` is given.
 
 use proto::states::VolumeState;
-use std::io::BufRead;
 
 use proto::v1;
 
@@ -127,11 +126,7 @@ pub(super) fn confirm(session: &mut Session, question: &str, otherwise: &str) ->
     if !session.terminal.can_ask {
         return Ok(true);
     }
-    session.terminal.say_inline(&format!("{question} [y/N] "));
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    read.map_err(|e| Failure::refused(format!("the answer cannot be read: {e}")))?;
-    let yes = matches!(answer.trim().to_lowercase().as_str(), "y" | "yes");
+    let yes = session.agrees(question);
     if !yes {
         session.terminal.say(otherwise);
     }

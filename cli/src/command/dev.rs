@@ -150,7 +150,14 @@ async fn beside(
     };
     let (project, since) = (loaded.spec.name.to_string(), now_ms());
     let after = if detach { After::Return } else { After::Follow };
-    let exit = apply::send(session, client, loaded, ApplyOptions { after, cluster_since_unix_ms, ..OPTIONS }).await?;
+    let exit = apply::send(
+        session,
+        client,
+        loaded,
+        &Default::default(),
+        ApplyOptions { after, cluster_since_unix_ms, ..OPTIONS },
+    )
+    .await?;
     if detach || exit != Exit::Done {
         return Ok(exit);
     }
@@ -230,7 +237,7 @@ async fn live(
     };
     let (project, since) = (loaded.spec.name.to_string(), now_ms());
     let asked = ApplyOptions { after: After::Follow, cluster_since_unix_ms: Some(started_unix_ms), ..OPTIONS };
-    match apply::send(session, &client, loaded, asked).await {
+    match apply::send(session, &client, loaded, &Default::default(), asked).await {
         // The caller receives the same signal and stops the cluster.
         Ok(Exit::Interrupted) => return std::future::pending().await,
         Ok(_) => {}

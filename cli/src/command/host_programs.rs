@@ -54,6 +54,7 @@ pub(super) fn agent_options(args: &HostArgs) -> AgentOptions {
         encrypt: args.encrypt,
         wireguard_port: args.wireguard_port,
         allow: args.allow.iter().map(|permission| permission.word().to_owned()).collect(),
+        deny: args.deny.iter().map(|permission| permission.word().to_owned()).collect(),
         labels: args.labels.iter().map(|(key, value)| format!("{key}={value}")).collect(),
     }
 }

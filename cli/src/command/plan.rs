@@ -2,11 +2,11 @@
 //!
 //! Changes nothing, and any server can answer. The server simulates the apply on a copy of its state.
 
-use proto::spec::ProjectSpec;
+use proto::spec::DirectoryMode;
 use proto::states::ServiceChange;
 use proto::v1;
 
-use super::submit;
+use super::submit::{self, Prepared};
 use crate::args::{Format, PlanArgs};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
@@ -14,14 +14,28 @@ use crate::output::json::{self, to_json, to_yaml};
 use crate::output::plan::{PlanDetail, page};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
+use crate::ship::Purpose;
+use crate::ship::paths::PathReport;
+
+/// The JSON and YAML output.
+#[derive(serde::Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    plan: json::Plan,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    paths: &'a [PathReport],
+}
 
 pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure> {
     let loaded = manifest_loader::load(session, &args.manifest)?;
     let client = session.client().await?;
-    let (spec, answer) = submit::plan(session, &client, loaded, args.prune, args.take_over).await?;
-    show(session, &spec, &answer, args.output.format)?;
+    let prepared = Box::pin(submit::prepare(session, &client, &loaded, &args.ship, Purpose::Plan, true)).await?;
+    let answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await?;
+    session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
+    show(session, &prepared, &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
-    if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing {
+    let lacks_a_file = prepared.paths.iter().any(|path| path.action == "missing");
+    if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing && !lacks_a_file {
         suggest(session, args, answer.present_release);
     }
     let is_fine = is_nothing && answer.unplaced.is_empty();
@@ -35,21 +49,23 @@ fn is_nothing(answer: &v1::PlanProjectResponse) -> bool {
 
 fn show(
     session: &mut Session,
-    spec: &ProjectSpec,
+    prepared: &Prepared,
     answer: &v1::PlanProjectResponse,
     form: Format,
 ) -> Result<(), Failure> {
-    let project = spec.name.as_str();
+    let (project, paths) = (prepared.spec.name.as_str(), &prepared.paths);
+    let lines: String = paths.iter().map(|one| format!("{} {}\n", one.path, one.detail)).collect();
+    let before = if lines.is_empty() { lines } else { lines + "\n" };
     let text = match form {
-        Format::Json => to_json(&json::Plan::of(project, answer)),
-        Format::Yaml => to_yaml(&json::Plan::of(project, answer)),
+        Format::Json => to_json(&Document { plan: json::Plan::of(project, answer), paths }),
+        Format::Yaml => to_yaml(&Document { plan: json::Plan::of(project, answer), paths }),
         Format::Name => {
             let applied = answer.apply.clone().unwrap_or_default();
             let changed = applied.services.iter().filter(|s| s.change() != Some(ServiceChange::Unchanged));
             changed.map(|s| format!("{project}/{}\n", s.service)).collect()
         }
-        Format::Table => page(project, answer, PlanDetail::Within(session.terminal.width)),
-        Format::Wide => page(project, answer, PlanDetail::Whole),
+        Format::Table => before + &page(project, answer, PlanDetail::Within(session.terminal.width)),
+        Format::Wide => before + &page(project, answer, PlanDetail::Whole),
     };
     Ok(session.terminal.print(&text)?)
 }
@@ -60,6 +76,13 @@ fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     words.extend(args.manifest.file.iter().map(|file| format!("-f {}", file.display())));
     words.extend(args.manifest.project.iter().map(|project| format!("-p {project}")));
     words.extend(args.manifest.profile.iter().map(|profile| format!("--profile {profile}")));
+    let answer = |(path, mode): &(Option<String>, DirectoryMode)| {
+        format!("--directory {}{}", path.as_ref().map(|path| format!("{path}=")).unwrap_or_default(), mode.as_str())
+    };
+    words.extend(args.ship.directories.iter().map(answer));
+    words.extend(args.ship.allow.iter().map(|permission| format!("--allow {permission}")));
+    let flags = [(args.ship.build, "--build"), (args.ship.no_build, "--no-build")];
+    words.extend(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag.to_owned()));
     if args.prune {
         words.push("--prune".to_owned());
     }

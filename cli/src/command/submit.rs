@@ -1,79 +1,113 @@
-//! Sends a manifest for `ctl apply`, `dev` and `plan`: prints notices, builds images, uploads configs and secrets, then
-//! applies or plans.
+//! Sends a manifest for `ctl apply`, `dev` and `plan`: prints notices, ships what it needs, then applies or plans.
 //!
-//! Does not wait for containers or print the result. A plan builds and uploads nothing.
+//! All questions come first, then builds and uploads, and grants last. Does not wait for containers or print the result.
 
 use std::collections::BTreeMap;
 
 use compose::{Loaded, Problem};
 use proto::id::BlobDigest;
+use proto::needs::Grants;
 use proto::spec::{BlobKind, ProjectSpec};
 use proto::v1;
 
+use crate::args::ShipArgs;
 use crate::client::{CallError, Client};
 use crate::exit::Failure;
+use crate::output::style::{DIM, paint};
 use crate::session::Session;
+use crate::ship::cluster::Deployment;
+use crate::ship::paths::{PathReport, Paths};
+use crate::ship::{Purpose, Shipment, images, permissions};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Purpose {
-    Apply,
-    Plan,
+/// A spec whose images are pinned, and whose configs, secrets and uploads are referenced by digest.
+#[derive(Debug)]
+pub struct Prepared {
+    pub spec: ProjectSpec,
+    /// What has become of its relative paths.
+    pub paths: Vec<PathReport>,
+    /// What is yet to be granted.
+    pub grants: Grants,
 }
 
-/// Creates or updates the project, and also returns the spec sent. Fails if `expected_release` is not current.
-pub async fn apply(
-    session: &mut Session,
-    client: &Client,
-    mut loaded: Loaded,
-    prune: bool,
-    expected_release: Option<u64>,
-) -> Result<(ProjectSpec, v1::ApplyProjectResponse), Failure> {
-    let spec = complete(session, client, &mut loaded).await?;
-    let answer = client.apply(v1::ProjectSpec::from(&spec), prune, expected_release).await;
-    let answer = answer.map_err(|e| locate(e, &loaded))?;
-    session.terminal.server_notes(&answer.notices);
-    Ok((spec, answer))
-}
-
-/// The spec that `apply` sends, with all that it needs built and uploaded.
-pub async fn complete(session: &mut Session, client: &Client, loaded: &mut Loaded) -> Result<ProjectSpec, Failure> {
-    prepare(session, client, loaded, Purpose::Apply).await
-}
-
-/// A dry run of `apply`. Also returns the spec that it would send.
-pub async fn plan(
-    session: &mut Session,
-    client: &Client,
-    mut loaded: Loaded,
-    prune: bool,
-    take_over: bool,
-) -> Result<(ProjectSpec, v1::PlanProjectResponse), Failure> {
-    let spec = prepare(session, client, &mut loaded, Purpose::Plan).await?;
-    let answer = client.plan(v1::ProjectSpec::from(&spec), prune, take_over).await.map_err(|e| locate(e, &loaded))?;
-    session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
-    Ok((spec, answer))
-}
-
-/// Completes the spec for sending: images are built and pinned, configs and secrets referenced by digest.
-async fn prepare(
-    session: &mut Session,
-    client: &Client,
-    loaded: &mut Loaded,
-    purpose: Purpose,
-) -> Result<ProjectSpec, Failure> {
-    session.terminal.notes(&loaded.notices);
-    if purpose == Purpose::Apply {
-        check_host_paths(client, loaded).await?;
+impl Prepared {
+    /// A dry run of the apply, as if the grants had been made.
+    pub async fn plan(
+        &self,
+        client: &Client,
+        loaded: &Loaded,
+        prune: bool,
+        take_over: bool,
+    ) -> Result<v1::PlanProjectResponse, Failure> {
+        client.plan((&self.spec).into(), prune, take_over, &self.grants).await.map_err(|error| locate(error, loaded))
     }
-    build_images(session, client, loaded, purpose).await?;
-    let mut spec = with_digests(client, loaded, purpose).await?;
-    let unanswered = client.settle_images(&mut spec).await;
-    session.terminal.server_notes(&unanswered);
-    Ok(spec)
+
+    pub async fn grant(&self, session: &mut Session, client: &Client) -> Result<(), Failure> {
+        if !self.grants.is_empty() {
+            client.set_permissions(self.spec.name.as_str(), &self.grants, &Grants::new()).await?;
+            session.terminal.say(&format!(
+                "granted {} to project {}",
+                proto::needs::words(&self.grants),
+                self.spec.name
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// `may_wait`: a task may be left waiting for an image that its registry refuses.
+pub async fn prepare(
+    session: &mut Session,
+    client: &Client,
+    loaded: &Loaded,
+    args: &ShipArgs,
+    purpose: Purpose,
+    may_wait: bool,
+) -> Result<Prepared, Failure> {
+    session.terminal.notes(&loaded.notices);
+    let cluster = &Deployment::of(client, &loaded.spec.name).await?;
+    let shipment = Shipment { client, cluster, args, purpose };
+    let stored = stored_secrets(session, cluster, loaded)?;
+    if cluster.is_dev && purpose == Purpose::Apply {
+        check_host_paths(loaded)?;
+    } else if !cluster.is_dev && !cluster.can_ship && !loaded.relative_paths.is_empty() && client.socket().is_none() {
+        session
+            .terminal
+            .notes(["relative paths are not uploaded until the cluster is upgraded: they mean paths on its nodes"]);
+    }
+    if !cluster.can_ship && !args.directories.is_empty() {
+        session.terminal.notes(["--directory has no effect here: relative paths stay paths of the host"]);
+    }
+    let mut paths = cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose()?;
+    let rewritten = paths.as_ref().map(|paths| paths.rewritten(&loaded.spec));
+    let grants = permissions::to_grant(session, shipment, rewritten.as_ref().unwrap_or(&loaded.spec))?;
+    let reports = paths.as_ref().map(|paths| paths.reports.clone()).unwrap_or_default();
+    for report in reports.iter().filter(|_| purpose == Purpose::Apply) {
+        session.terminal.say(&paint(DIM, &format!("{} {}", report.path, report.detail)));
+    }
+    let mut spec = with_digests(shipment, loaded, stored).await?;
+    Box::pin(images::pin(session, shipment, loaded, &mut spec, may_wait)).await?;
+    if let Some(paths) = &mut paths {
+        spec = Box::pin(paths.send(session, shipment, &spec)).await?;
+    }
+    Ok(Prepared { spec, paths: reports, grants })
+}
+
+type Digests = BTreeMap<(BlobKind, String), BlobDigest>;
+
+/// The digests of the `external` configs and secrets.
+fn stored_secrets(session: &Session, cluster: &Deployment, loaded: &Loaded) -> Result<Digests, Failure> {
+    let absent = Vec::from_iter(loaded.external.values().filter(|name| !cluster.secrets.contains_key(*name)));
+    if !absent.is_empty() {
+        let names = Vec::from_iter(absent.iter().map(|name| format!("`{name}`"))).join(", ");
+        let hint = |name| format!("store it with `{} secret create {name} FILE -p {}`", session.ctl(), cluster.project);
+        let failure = Failure::refused(format!("the cluster has no secret {names}; nothing was sent"));
+        return Err(absent.iter().map(hint).fold(failure, Failure::hint));
+    }
+    Ok(loaded.external.iter().map(|(key, name)| (key.clone(), BlobDigest(cluster.secrets[name].clone()))).collect())
 }
 
 /// For a dev cluster, checks that bind mount sources exist on this host. In other clusters the agents check.
-async fn check_host_paths(client: &Client, loaded: &Loaded) -> Result<(), Failure> {
+fn check_host_paths(loaded: &Loaded) -> Result<(), Failure> {
     let mut problems = Vec::new();
     for (name, service) in &loaded.spec.services {
         for (index, mount) in service.container.mounts.iter().enumerate() {
@@ -83,7 +117,7 @@ async fn check_host_paths(client: &Client, loaded: &Loaded) -> Result<(), Failur
             problems.push(problem_at(loaded, &field, message, "put it there, or correct the path"));
         }
     }
-    if problems.is_empty() || client.socket().is_none() || !client.version().await?.dev {
+    if problems.is_empty() {
         return Ok(());
     }
     Err(Failure::refused("a host path to mount is missing; nothing was sent").with_problems(problems))
@@ -93,70 +127,9 @@ fn is_absent(path: &str) -> bool {
     std::fs::metadata(path).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
 }
 
-/// Builds the services that have `build:`, which only a dev cluster supports. A plan uses existing images.
-async fn build_images(
-    session: &mut Session,
-    client: &Client,
-    loaded: &mut Loaded,
-    purpose: Purpose,
-) -> Result<(), Failure> {
-    let Some(first) = loaded.builds.keys().next() else { return Ok(()) };
-    if !client.version().await?.dev {
-        let message =
-            format!("service {first} has `build:`, and this cluster has many hosts: images must come from a registry");
-        return Err(Failure::refused(message)
-            .hint("build and push it, write `image:` instead; or use a cluster made by `ctl dev`"));
-    }
-    build_on_this_machine(session, client, loaded, purpose).await
-}
-
-#[cfg(not(target_os = "linux"))]
-async fn build_on_this_machine(_: &mut Session, _: &Client, _: &mut Loaded, _: Purpose) -> Result<(), Failure> {
-    Err(Failure::needs_linux())
-}
-
-#[cfg(target_os = "linux")]
-async fn build_on_this_machine(
-    session: &mut Session,
-    client: &Client,
-    loaded: &mut Loaded,
-    purpose: Purpose,
-) -> Result<(), Failure> {
-    use crate::dev::build;
-    use crate::dev::home::Home;
-
-    let dir = client.socket().and_then(std::path::Path::parent);
-    let docker = dir.and_then(|dir| Home::new(dir.to_owned()).docker());
-    let docker = docker.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned());
-    let agent_dir = dir.map(|dir| dir.join("agent"));
-    for (service, request) in std::mem::take(&mut loaded.builds) {
-        let tag = request.tag();
-        let image_id = match purpose {
-            Purpose::Apply => {
-                session.terminal.say(&format!("building {tag} for {service}"));
-                build::image(&mut session.terminal, (&docker, agent_dir.as_deref()), &service, &request).await?
-            }
-            Purpose::Plan => {
-                let present = build::present(&docker, &service, tag).await?;
-                let how = match &present {
-                    Some(_) => format!("it takes image {tag} as it was built last"),
-                    None => format!("image {tag} is not there yet"),
-                };
-                session.terminal.notes([format!("service {service}: plan does not build: {how}")]);
-                present.unwrap_or_default()
-            }
-        };
-        if let Some(spec) = loaded.spec.services.get_mut(&service) {
-            let container = std::sync::Arc::make_mut(&mut spec.container);
-            (container.image, container.image_id) = (tag.to_owned(), image_id);
-        }
-    }
-    Ok(())
-}
-
 /// Uploads configs and secrets; for a plan the server only says which digests they would have.
-async fn with_digests(client: &Client, loaded: &Loaded, purpose: Purpose) -> Result<ProjectSpec, Failure> {
-    let mut digests: BTreeMap<(BlobKind, String), BlobDigest> = BTreeMap::new();
+async fn with_digests(shipment: Shipment<'_>, loaded: &Loaded, mut digests: Digests) -> Result<ProjectSpec, Failure> {
+    let Shipment { client, purpose, .. } = shipment;
     for blob in &loaded.blobs {
         let (kind, content) = (v1::BlobKind::from(&blob.kind), blob.content.to_vec());
         let digest = match purpose {

@@ -15,11 +15,12 @@ use proto::v1::{self, TakeOverStep};
 use super::delete::confirm;
 use super::submit;
 use super::wait::{self, WaitOutcome};
-use crate::args::HandBackArgs;
+use crate::args::{HandBackArgs, ShipArgs};
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::output::volumes;
 use crate::session::Session;
+use crate::ship::Purpose;
 use compose::Loaded;
 
 /// How long the node may take to report that Compose's containers have stopped.
@@ -40,10 +41,11 @@ pub struct Retired {
 pub async fn begin(
     session: &mut Session,
     client: &Client,
-    mut loaded: Loaded,
+    loaded: Loaded,
+    ship: &ShipArgs,
 ) -> Result<(ProjectSpec, v1::ApplyProjectResponse, Retired), Failure> {
-    let spec = submit::complete(session, client, &mut loaded).await?;
-    let plan = client.plan((&spec).into(), false, true).await.map_err(|error| submit::locate(error, &loaded))?;
+    let prepared = Box::pin(submit::prepare(session, client, &loaded, ship, Purpose::Apply, false)).await?;
+    let (spec, plan) = (prepared.spec.clone(), prepared.plan(client, &loaded, false, true).await?);
     if plan.compose_node.is_empty() {
         return Err(Failure::refused("the servers are too old for --take-over").hint("upgrade them"));
     }
@@ -56,6 +58,7 @@ pub async fn begin(
     let retired = Retired::new(spec.name.as_str(), &plan.compose_node, &snapshot);
     session.terminal.say("pulling images while Docker Compose still runs the project");
     pull(client, &spec, &plan, &snapshot).await?;
+    prepared.grant(session, client).await?;
     session.terminal.say(&format!("stopping the containers of Docker Compose on {}", retired.host));
     let applied = async {
         let depends_on = spec.services.iter().map(|(name, service)| {
@@ -108,7 +111,8 @@ async fn pull(
 /// The cluster refuses the project until the node has reported that the containers are retired.
 async fn apply_when_reported(client: &Client, spec: &ProjectSpec) -> Result<v1::ApplyProjectResponse, CallError> {
     let end = Instant::now() + REPORTED_WITHIN;
-    while matches!(client.plan(spec.into(), false, false).await, Err(CallError::Refused { .. })) && Instant::now() < end
+    while matches!(client.plan(spec.into(), false, false, &Default::default()).await, Err(CallError::Refused { .. }))
+        && Instant::now() < end
     {
         tokio::time::sleep(ASK_EVERY).await;
     }

@@ -181,11 +181,11 @@ async fn no_wait_returns_at_once() {
 }
 
 #[tokio::test]
-async fn images_are_built_on_a_dev_cluster_only() {
+async fn nothing_is_built_for_a_cluster_that_is_too_old() {
     let mut world = empty_world();
     world.compose("name: shop\nservices:\n  web:\n    build: .\n");
     assert_eq!(world.ctl("apply").await, 1);
-    assert!(world.err.text().contains("images must come from a registry"), "{}", world.err.text());
+    assert!(world.err.text().contains("too old to take images"), "{}", world.err.text());
     assert!(world.script(|s| s.applies.is_empty()));
 }
 

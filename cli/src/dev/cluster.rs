@@ -89,7 +89,7 @@ fn server_config(config: &DevConfig) -> anyhow::Result<ServerConfig> {
         join: None,
         dev: true,
         range: config.range.as_deref().map(str::parse).transpose()?,
-        used: orchestrator::routes::used().context("the host's routes cannot be read")?,
+        used: proto::host_routes::used().context("the host's routes cannot be read")?,
         snapshots: Default::default(),
         tcp: None,
     })
@@ -102,6 +102,7 @@ fn agent_config(config: &DevConfig) -> agent::Config {
         docker: config.docker.clone(),
         labels: config.labels.clone(),
         allow: allowed(config),
+        deny: BTreeSet::new(),
         advertised: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),

@@ -1,8 +1,8 @@
 //! The dev cluster: one node on this machine, run in this process or in the background.
 //!
-//! Only `cluster`, `turn` and `build` import the server and agent crates. Called by `command/dev`.
+//! Only `cluster`, `turn` and `built` import the server and agent crates. Called by `command/dev`.
 
-pub mod build;
+pub mod built;
 pub mod checks;
 pub mod cluster;
 pub mod daemon;

@@ -63,7 +63,7 @@ async fn routed(api_socket: PathBuf) {
         version.container_range.parse::<Cidr>().ok()
     };
     let Some(range) = range.await else { return };
-    while !orchestrator::routes::used().is_ok_and(|nets| nets.iter().any(|net| net.overlaps(range))) {
+    while !proto::host_routes::used().is_ok_and(|nets| nets.iter().any(|net| net.overlaps(range))) {
         sleep(POLL).await;
     }
 }

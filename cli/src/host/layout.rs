@@ -32,6 +32,8 @@ pub struct AgentOptions {
     pub docker: Option<String>,
     /// Extra privileges that containers may request (`--allow`).
     pub allow: Vec<String>,
+    /// Those that they never get (`--deny`).
+    pub deny: Vec<String>,
     /// Labels, `KEY=VALUE`.
     pub labels: Vec<String>,
     pub name: Option<String>,
@@ -153,6 +155,9 @@ impl Layout {
         if !told.allow.is_empty() {
             words.extend(["--allow".into(), told.allow.join(",").into()]);
         }
+        if !told.deny.is_empty() {
+            words.extend(["--deny".into(), told.deny.join(",").into()]);
+        }
         words.extend(told.node_flags().map(Into::into));
         words
     }
@@ -161,7 +166,7 @@ impl Layout {
 /// The join command to paste on the next host. Passes the token in the environment, where `ps` does not show it.
 pub fn next_line(program: &str, address: &str, token: &str, dir: Option<&str>) -> String {
     let dir = dir.map(|dir| format!(" --dir {dir}")).unwrap_or_default();
-    format!("WHERRY_TOKEN={token} {program} cluster join {address}{dir}")
+    format!("WHERRY_TOKEN={token} {program} cluster join {address}{dir} --allow cluster")
 }
 
 #[cfg(test)]
@@ -187,6 +192,7 @@ mod tests {
             docker: Some("unix:///d.sock".into()),
             allow: vec!["devices".into(), "net-raw".into()],
             labels: vec!["disk=ssd".into()],
+            deny: Default::default(),
         };
         assert_eq!(
             text(layout.agent_words(&ServerLocation::Here, &told)),
@@ -203,6 +209,6 @@ mod tests {
     #[test]
     fn the_next_line_is_one_line() {
         let line = next_line("./wherry", "10.0.0.1:7421", "wherry-agent-x", Some("w"));
-        assert_eq!(line, "WHERRY_TOKEN=wherry-agent-x ./wherry cluster join 10.0.0.1:7421 --dir w");
+        assert_eq!(line, "WHERRY_TOKEN=wherry-agent-x ./wherry cluster join 10.0.0.1:7421 --dir w --allow cluster");
     }
 }

@@ -26,6 +26,8 @@ pub fn merged(given: AgentOptions, earlier: AgentOptions, is_running: bool) -> A
     AgentOptions {
         docker: given.docker.or(earlier.docker.filter(|_| is_running)),
         allow: list(given.allow, earlier.allow),
+        // A restriction is never lifted by leaving it out.
+        deny: if given.deny.is_empty() { earlier.deny } else { given.deny },
         labels: list(given.labels, earlier.labels),
         name: given.name.or(earlier.name),
         advertise_ip: given.advertise_ip.or(earlier.advertise_ip),

@@ -52,7 +52,8 @@ pub fn files(
     }
     let docker = told.docker.iter().map(|docker| format!("DOCKER_HOST={docker}\n"));
     let allow = (!told.allow.is_empty()).then(|| format!("WHERRY_ALLOW={}\n", told.allow.join(",")));
-    let environment: String = docker.chain(allow).collect();
+    let deny = (!told.deny.is_empty()).then(|| format!("WHERRY_DENY={}\n", told.deny.join(",")));
+    let environment: String = docker.chain(allow).chain(deny).collect();
     if !environment.is_empty() {
         files.push(UnitFile { path: AGENT_ENV, content: environment, replaced: false });
     }

@@ -14,3 +14,8 @@ pub fn bytes(count: u64) -> String {
     }
     if value < 10.0 { format!("{value:.1}{}", UNITS[unit]) } else { format!("{value:.0}{}", UNITS[unit]) }
 }
+
+/// Like `bytes`, for a sentence.
+pub fn with_unit(count: u64) -> String {
+    if count < 1024 { format!("{count} bytes") } else { bytes(count) }
+}

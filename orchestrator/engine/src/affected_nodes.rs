@@ -32,7 +32,8 @@ impl AffectedNodes {
 /// The nodes whose assignment sets may differ in more than their revision.
 pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
     let moved = before.cluster() != after.cluster() || before.epoch() != after.epoch();
-    if moved || before.version() != after.version() || before.volume_grants != after.volume_grants {
+    let is_regranted = before.project_settings != after.project_settings;
+    if moved || is_regranted || before.version() != after.version() || before.volume_grants != after.volume_grants {
         return AffectedNodes::All;
     }
     let (mut nodes, mut all) = (BTreeSet::new(), false);
@@ -64,7 +65,8 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         }
     }
     for [old, new] in State::nodes_changed(before, after) {
-        if old.map(|node| (&node.network, &node.verdicts)) != new.map(|node| (&node.network, &node.verdicts)) {
+        let [was, is] = [old, new].map(|node| node.map(|node| (&node.network, &node.verdicts, &node.info)));
+        if was != is {
             nodes.extend(old.or(new).map(|node| node.info.id));
         }
     }

@@ -3,6 +3,7 @@
 use proto_model::assignment::{Assignment, AssignmentSet, Desired, Forward};
 use proto_model::id::{ClusterId, NodeId, SessionId};
 use proto_model::limits::UPDATE_DEADLINE_DEFAULT_MS;
+use proto_model::needs::{Grants, Permission};
 use proto_model::spec::PortMode;
 use std::sync::Arc;
 
@@ -70,7 +71,10 @@ impl AssignmentProjection {
 
 fn assignment(state: &State, task: &Task) -> Assignment {
     let service = state.service(&task.service);
+    let delegates = state.node(task.node).is_some_and(|n| n.info.features.contains(Permission::Cluster.feature()));
     Assignment {
+        granted: if delegates { state.granted(&task.service.project).clone() } else { Grants::new() },
+        node_name: if task.container.has_placeholders() { state.node_name(task.node) } else { String::new() },
         task: task.id,
         service: task.service.clone(),
         slot: task.slot,

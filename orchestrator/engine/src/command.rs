@@ -12,16 +12,16 @@ use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::RecoveryStep;
 use super::model::gateway::GatewayChange;
+use super::model::{ArtifactChange, RecoveryStep, SettingsChange};
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
-use super::state::versions::RECOVERY;
 use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS,
     SLOT_VOLUMES, WIREGUARD,
 };
+use super::state::versions::{RECOVERY, SHIPPING};
 
 /// A command with the time it was accepted at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,6 +187,10 @@ pub enum Command {
     ReportInventory { node: NodeId, inventory: Box<Inventory> },
     /// An admin allows another project, or a foreign writer, to use the data of this name, or no longer.
     GrantVolume { project: ProjectName, name: String, grantee: Grantee, granted: bool },
+    /// Records which nodes have a shipped image or an uploaded directory.
+    ChangeArtifact { project: ProjectName, change: ArtifactChange },
+    /// Changes the permissions, logins or stored secrets of a project, or of all.
+    ChangeSettings { project: Option<ProjectName>, change: SettingsChange },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -256,6 +260,8 @@ impl Command {
                 ..
             } => INVENTORIES,
             Command::ReportConditions { conditions, .. } if !conditions.kept_volumes.is_empty() => INVENTORIES,
+            Command::ChangeArtifact { .. } | Command::ChangeSettings { .. } => SHIPPING,
+            Command::RegisterNode { info } if !info.routes.is_empty() => SHIPPING,
             Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {
                 SLOT_VOLUMES

@@ -138,12 +138,16 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
     let connectivity = service.spec.connectivity.as_ref().filter(|_| !isolation.host_network);
     let lost =
         state.tasks_of(&service.key).filter(|t| !is_on_live_node(state, t) && t.container.isolation.is_on_bridge());
+    let fixed = state.outside_addresses(&service.spec);
     ServiceNetwork {
         address: service.address,
         mode: connectivity.map_or(EndpointMode::Dnsrr, |connectivity| connectivity.endpoint_mode),
         aliases: networks::of(state, service),
         internal: networks::is_internal(state, service, internal),
         borrowed: state.tasks_of(&service.key).any(|task| task.container.isolation.borrows_network()),
+        fixed_addresses: fixed
+            .map(|(key, on, address)| (on.name_in_cluster(&service.key.project, key), address))
+            .collect(),
         on_lost_nodes: lost.flat_map(|task| only_v4(&task.addresses)).collect(),
         expects_endpoint: state.tasks_of(&service.key).any(|task| task.is_wanted() && will_run(task)),
     }

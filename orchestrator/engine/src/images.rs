@@ -40,8 +40,11 @@ pub struct ImageCandidates {
     pub running: Vec<NodeImage>,
     /// The tag's digest in the registry, if it was queried and responded.
     pub in_registry: Option<String>,
-    /// With several nodes, a node's tag may be stale from an earlier time when the service ran there.
-    pub has_several_nodes: bool,
+    /// A node's tag may be stale: from an earlier time when the service ran there, or from before the present image was
+    /// shipped or pulled for this project alone.
+    pub tags_may_be_stale: bool,
+    /// The digest that `ctl pull` has fetched for the project since its last release.
+    pub pulled: Option<String>,
 }
 
 // === impl PinnedImage ===
@@ -63,7 +66,9 @@ impl PinnedImage {
     }
 
     fn is(&self, seen: &NodeImage) -> bool {
-        (!self.id.is_empty() && self.id == seen.id) || (!self.digest.is_empty() && self.digest == seen.digest)
+        // In the containerd image store, an image's id is its digest.
+        (!self.id.is_empty() && self.id == seen.id)
+            || (!self.digest.is_empty() && [&seen.digest, &seen.id].contains(&&self.digest))
     }
 
     /// Pins `spec` to this image.
@@ -81,6 +86,9 @@ impl ImageCandidates {
             let in_registry = self.in_registry.as_ref().map(|d| PinnedImage { id: String::new(), digest: d.clone() });
             return in_registry.or_else(|| self.present.clone());
         }
+        if let Some(digest) = self.pulled.clone() {
+            return Some(PinnedImage { id: String::new(), digest });
+        }
         let newest = self.named.iter().max_by_key(|seen| (seen.created_ms, &seen.id));
         let Some(present) = &self.present else {
             let in_registry =
@@ -89,7 +97,7 @@ impl ImageCandidates {
         };
         let since = self.named.iter().chain(&self.running).filter(|s| present.is(s)).map(|s| s.created_ms).max();
         let is_another = |seen: &&NodeImage| {
-            !present.is(seen) && (!self.has_several_nodes || since.is_none_or(|since| seen.created_ms > since))
+            !present.is(seen) && (!self.tags_may_be_stale || since.is_none_or(|since| seen.created_ms > since))
         };
         Some(newest.filter(is_another).map_or_else(|| present.clone(), PinnedImage::from_seen))
     }
@@ -183,6 +191,10 @@ mod tests {
             // Pushed to a registry since, but still the same image.
             ("id a", "a/A/1", "a/A/1", 1, "id a"),
             ("digest A", "b/B/2", "a/A/1", 1, "digest B"),
+            // The containerd store, while the registry does not answer.
+            ("digest A", "A//1", "A//1", 1, "digest A"),
+            // The same image has another id in the other store.
+            ("id a", "a//1 m//1", "a//1", 2, "id a"),
             // A node has a stale tag from before the service moved there.
             ("digest B", "a/A/1", "b/B/2", 2, "digest B"),
             ("digest B", "b/B/2 a/A/1", "b/B/2 b/B/2", 2, "digest B"),
@@ -192,8 +204,8 @@ mod tests {
                 present: fixed(present),
                 named: all(named),
                 running: all(running),
-                in_registry: None,
-                has_several_nodes: nodes > 1,
+                tags_may_be_stale: nodes > 1,
+                ..ImageCandidates::default()
             };
             assert_eq!(found.resolve(PullPolicy::Missing), fixed(expect), "{present}: {named} of {nodes}");
             assert_eq!(found.resolve(PullPolicy::Never), fixed(expect));

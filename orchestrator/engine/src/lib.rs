@@ -20,6 +20,7 @@ pub mod admission;
 pub mod adoption;
 pub mod affected_nodes;
 pub mod apply;
+pub mod artifacts;
 pub mod assignment;
 pub mod certificates;
 pub mod command;
@@ -56,6 +57,6 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::{
-    FAILOVER, FIRST_RELEASE, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, SLOT_VOLUMES, STATE_VERSION, State,
-    WIREGUARD,
+    FAILOVER, FIRST_RELEASE, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, SHIPPING, SLOT_VOLUMES, STATE_VERSION,
+    State, WIREGUARD,
 };

@@ -3,7 +3,8 @@
 use proto_model::endpoint::OPEN_NETWORK;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::node::FEATURE_OVERLAY;
-use proto_model::spec::{EndpointMode, NetworkAttachment, ServiceSpec};
+use proto_model::spec::{ContainerSpec, EndpointMode, NetworkAttachment, ServiceSpec};
+use proto_model::template::has_placeholder;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::Service;
@@ -44,7 +45,7 @@ pub fn owner<'a>(state: &'a State, service: &'a Service) -> &'a Service {
 pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>> {
     let (project, spec) = (&service.key.project, governing(state, service));
     let container = &spec.container;
-    let everywhere = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());
+    let everywhere = own_names(container);
     // A service on the host's network is found by all of its project.
     let sources: Vec<&Service> = match container.isolation.host_network {
         true => state.services_of(project).map(|service| &**service).collect(),
@@ -59,10 +60,16 @@ pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>
     networks
 }
 
+/// A host name with placeholders differs from task to task, and so is no name of the service.
+fn own_names(container: &ContainerSpec) -> impl Iterator<Item = String> + Clone {
+    let names = container.container_name.iter().chain(&container.hostname);
+    names.filter(|name| !has_placeholder(name)).map(|name| name.to_ascii_lowercase())
+}
+
 /// The aliases on all its networks, its `container_name` and its `hostname`.
 pub(crate) fn aliases(service: &Service) -> BTreeSet<String> {
     let container = &service.spec.container;
-    let own = container.container_name.iter().chain(&container.hostname).map(|name| name.to_ascii_lowercase());
+    let own = own_names(container);
     service.spec.aliases.values().flatten().cloned().chain(own).collect()
 }
 

@@ -117,6 +117,10 @@ impl Caller {
         }
     }
 
+    pub fn is_admin(&self) -> bool {
+        *self == Caller::Local || self.role() == Some(OperatorRole::Admin) && self.project().is_none()
+    }
+
     /// The project the caller is restricted to, if any.
     pub fn project(&self) -> Option<&ProjectName> {
         match self {

@@ -3,6 +3,7 @@
 //! Pure. `Own` depends on the message: it must target the agent's own node or the restricted operator's own project.
 
 use proto::identity::OperatorRole;
+use proto::streams::Action;
 use proto::v1;
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -97,6 +98,8 @@ calls! {
     "wherry.v1.Agents" {
         Session              No  Own No  No  No  No  LeaderStream;
         FetchBlob            No  Own No  No  No  No  Leader;
+        FetchArtifact        No  Own No  No  No  No  Leader;
+        FetchRegistryAccess  No  Own No  No  No  No  Leader;
         PushLog              No  Own No  No  No  No  LeaderStream;
         FindUnusedImages     No  Own No  No  No  No  Leader;
         ReportInventory      No  Own No  No  No  No  Leader;
@@ -136,13 +139,28 @@ calls! {
         MakeChanges          No  No  Yes Own No  No  Here;
     }
     "wherry.v1.Tasks" {
-        Exec                 No  No  Yes Own No  No  LeaderStream StreamOpen              |r| service(r.service.as_ref());
+        Exec                 No  No  Yes Own No  No  LeaderStream StreamOpen              |r| stream(r);
         Attach               No  No  Yes Own No  No  LeaderStream;
         CopyIn               No  No  Yes Own No  No  LeaderStream;
         CopyOut              No  No  Yes Own No  No  LeaderStream;
         CopyVolume           No  No  Yes No  No  No  LeaderStream;
         TakeOver             No  No  Yes No  No  No  LeaderStream;
         PortForward          No  No  Yes Own No  No  LeaderStream;
+        PutArtifact          No  No  Yes Own No  No  LeaderStream;
+        Build                No  No  Yes Own No  No  LeaderStream;
+    }
+    "wherry.v1.Projects" {
+        GetSettings          No  No  Yes Own No  No  Leader       GetSettingsRequest      |r| Filter(&mut r.project);
+        GetDeployment        No  No  Yes Own No  No  Leader       GetDeploymentRequest    |r| One(&r.project);
+        SetPermissions       No  No  Yes No  No  No  Leader       SetPermissionsRequest   |r| One(&r.project);
+        PutLogin             No  No  Yes Own No  No  Leader       PutLoginRequest         |r| One(&r.project);
+        RemoveLogin          No  No  Yes Own No  No  Leader       RemoveLoginRequest      |r| One(&r.project);
+        RevealLogin          No  No  Yes Own No  No  Leader       RevealLoginRequest      |r| One(&r.project);
+        PutSecret            No  No  Yes Own No  No  Leader       PutSecretRequest        |r| One(&r.project);
+        RemoveSecret         No  No  Yes Own No  No  Leader       RemoveSecretRequest     |r| One(&r.project);
+        KeepArtifact         No  No  Yes Own No  No  Leader       KeepArtifactRequest     |r| One(&r.project);
+        ImportBuild          No  No  Yes Own No  No  Leader       ImportBuildRequest      |r| One(&r.project);
+        PullImage            No  No  Yes Own No  No  Leader       PullImageRequest        |r| One(&r.project);
     }
     "wherry.v1.Services" {
         ChangeLifecycle      No  No  Yes Own No  No  Leader       ChangeLifecycleRequest  |r| One(&r.project);
@@ -202,6 +220,15 @@ const fn page(call: &'static str, route: CallRoute) -> Row {
 
 fn service(key: Option<&v1::ServiceKey>) -> About<'_> {
     One(key.map_or("", |key| key.project.as_str()))
+}
+
+/// The project that the action itself names, if it does: that is the one on which it acts.
+fn stream(open: &v1::StreamOpen) -> About<'_> {
+    match &open.action {
+        Some(Action::PutArtifact(put)) => One(&put.project),
+        Some(Action::Build(build)) => One(&build.project),
+        _ => service(open.service.as_ref()),
+    }
 }
 
 fn project(spec: Option<&v1::ProjectSpec>) -> About<'_> {

@@ -50,6 +50,9 @@ impl Api {
         if request.take_over {
             return Err(super::refusal::wrong_field("take_over", "is only for a plan", "see `Tasks.TakeOver`"));
         }
+        if !request.grant.is_empty() {
+            return Err(super::refusal::wrong_field("grant", "is only for a plan", "see `Projects.SetPermissions`"));
+        }
         let (command, notices) = spec::admit(request, &self.present(), call.caller())?;
         let mut response = applied(self.change_anywhere(call, id, command).await?)?;
         response.notices.extend(notices);

@@ -1,8 +1,10 @@
 //! Resolves a spec's image tags to digests or ids. Queries the nodes; `engine::images` chooses among the answers.
 
 use futures_util::future::join_all;
+use proto::artifact::ArtifactOrigin;
 use proto::convert::required;
-use proto::id::{NodeId, ServiceKey, ServiceName};
+use proto::id::{NodeId, ProjectName, ServiceKey, ServiceName};
+use proto::login::is_refusal;
 use proto::spec::{ContainerSpec, ProjectSpec, PullPolicy};
 use proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +12,10 @@ use tonic::Status;
 
 use super::Api;
 use super::changes::invalid;
+use crate::access::CallContext;
 use crate::engine::State;
 use crate::engine::images::{ImageCandidates, NodeImage, PinnedImage};
+use crate::engine::model::ArtifactKey;
 use crate::engine::state::IMAGES;
 
 /// Nodes asked about one service at most.
@@ -30,6 +34,7 @@ struct ServiceQuestions<'a> {
 impl Api {
     pub(super) async fn resolve_images(
         &self,
+        call: &CallContext,
         mut request: v1::ResolveImagesRequest,
     ) -> Result<v1::ResolveImagesResponse, Status> {
         request.project.iter_mut().for_each(|project| drop(super::spec::fill_defaults(project)));
@@ -44,20 +49,18 @@ impl Api {
         let mut questions: BTreeMap<NodeId, Vec<(usize, v1::ImageQuestion)>> = BTreeMap::new();
         for (index, about) in asked.iter().enumerate() {
             for (first, node) in about.nodes.iter().enumerate() {
-                let mut all = about.questions(has_several_nodes);
+                let mut all = about.questions(spec.name.as_str());
                 // Only the first node queries the registry: all nodes would get the same answer.
-                all.retain(|question| first == 0 || !question.in_registry);
+                if first == 0 && about.asks_registry(has_several_nodes || !self.place.dev) {
+                    let (logins, host) = (self.logins(call, &spec.name), state.node_name(*node));
+                    let access = Some(logins.for_node(&about.container.image, &host).await?);
+                    all.push(v1::ImageQuestion { in_registry: true, access, ..all[0].clone() });
+                }
                 questions.entry(*node).or_default().extend(all.into_iter().map(|question| (index, question)));
             }
         }
-        let mut found: Vec<ImageCandidates> = asked
-            .iter()
-            .map(|about| ImageCandidates {
-                present: about.present.clone(),
-                has_several_nodes,
-                ..ImageCandidates::default()
-            })
-            .collect();
+        let mut found = Vec::from_iter(asked.iter().map(|about| about.known(&state, &spec.name, has_several_nodes)));
+        let mut refusals = BTreeMap::new();
         let board = &self.switchboard;
         let answered = join_all(questions.into_iter().map(|(node, questions)| async move {
             let only = questions.iter().map(|(_, question)| question.clone()).collect();
@@ -65,6 +68,9 @@ impl Api {
         }));
         for (questions, answers) in answered.await {
             for ((index, question), answer) in questions.into_iter().zip(answers.unwrap_or_default()) {
+                if is_refusal(&answer.problem) {
+                    refusals.insert(asked[index].service, answer.problem.clone());
+                }
                 enter(&mut found[index], &question, answer);
             }
         }
@@ -72,6 +78,10 @@ impl Api {
             let is_known = found.present.is_some() || !found.named.is_empty();
             if about.container.pull == PullPolicy::Always && found.in_registry.is_none() && is_known {
                 response.unanswered.push(about.service.to_string());
+            }
+            let is_needed = !is_known || about.container.pull == PullPolicy::Always;
+            if let Some(refusal) = refusals.remove(about.service).filter(|_| is_needed) {
+                response.refused.insert(about.service.to_string(), refusal);
             }
             if let Some(fixed) = found.resolve(about.container.pull) {
                 let resolved = v1::ResolvedImage { image_id: fixed.id, image_digest: fixed.digest };
@@ -102,24 +112,40 @@ fn asked<'a>(state: &State, spec: &'a ProjectSpec) -> Vec<ServiceQuestions<'a>> 
 }
 
 impl ServiceQuestions<'_> {
-    fn questions(&self, has_several_nodes: bool) -> Vec<v1::ImageQuestion> {
-        let question = |image: String, in_registry| v1::ImageQuestion {
-            image,
-            platform: self.container.platform.clone(),
-            task: None,
-            in_registry,
-        };
+    /// What to ask a node's own engine: first the name, then the present image.
+    fn questions(&self, project: &str) -> Vec<v1::ImageQuestion> {
         let name = &self.container.image;
-        let mut all = vec![question(name.clone(), false)];
-        all.extend(self.present.iter().map(|fixed| {
-            let by_digest = || format!("{}@{}", proto::image_name::repository(name), fixed.digest);
-            question(if fixed.id.is_empty() { by_digest() } else { fixed.id.clone() }, false)
-        }));
-        let is_first = self.present.is_none() && has_several_nodes && self.container.pull == PullPolicy::Missing;
-        if is_first || self.container.pull == PullPolicy::Always {
-            all.push(question(name.clone(), true));
+        let present = self.present.iter().map(|fixed| match fixed.id.is_empty() {
+            true => format!("{}@{}", proto::image_name::repository(name), fixed.digest),
+            false => fixed.id.clone(),
+        });
+        let (platform, project) = (self.container.platform.clone(), project.to_owned());
+        let question = v1::ImageQuestion { platform, project, ..Default::default() };
+        [name.clone()].into_iter().chain(present).map(|image| v1::ImageQuestion { image, ..question.clone() }).collect()
+    }
+
+    fn asks_registry(&self, at_first: bool) -> bool {
+        let is_first = self.present.is_none() && at_first && self.container.pull == PullPolicy::Missing;
+        is_first || self.container.pull == PullPolicy::Always
+    }
+
+    /// What State says about the image, before any node has answered.
+    fn known(&self, state: &State, project: &ProjectName, has_several_nodes: bool) -> ImageCandidates {
+        let artifact = self.present.as_ref().and_then(|pin| state.artifact(&ArtifactKey::of(project, &pin.id)));
+        let manifest = artifact.map(|artifact| &artifact.manifest);
+        let running = manifest.iter().flat_map(|manifest| {
+            let seen = |created_ms| NodeImage { id: manifest.id.clone(), digest: String::new(), created_ms };
+            manifest.images.iter().map(move |image| seen(image.created_ms))
+        });
+        let is_shipped = manifest.is_some_and(|manifest| manifest.origin != ArtifactOrigin::Imported);
+        let pulled = state.settings_of(Some(project)).and_then(|settings| settings.pulled.get(&self.container.image));
+        ImageCandidates {
+            present: self.present.clone(),
+            running: running.collect(),
+            tags_may_be_stale: has_several_nodes || is_shipped || pulled.is_some(),
+            pulled: pulled.filter(|digest| !digest.is_empty()).cloned(),
+            ..ImageCandidates::default()
         }
-        all
     }
 }
 

@@ -3,9 +3,11 @@
 //! Changes State only through Raft. Independent of `dispatcher`: streams from agents arrive through the switchboard.
 //! Every request is authorized by `access::admit`.
 
+mod artifacts;
 mod audit;
 mod blobs;
 mod changes;
+mod deployment;
 mod difference;
 mod events;
 mod failover;
@@ -19,6 +21,8 @@ mod many;
 pub mod metrics;
 mod nodes;
 mod plan;
+mod projects;
+mod pull;
 mod recovery;
 mod refusal;
 mod rollout;
@@ -48,11 +52,13 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{CallContext, admit, admit_change};
+use crate::artifacts::Artifacts;
 use crate::engine::{Command, Outcome, State};
 use crate::forward::Forward;
 use crate::pki::certificates::AuthorityWatch;
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, Clock, ProposeError, RaftHandle, ReadError};
+use crate::registry_logins::RegistryLogins;
 use crate::rotation::Trouble;
 use crate::switchboard::Switchboard;
 
@@ -64,6 +70,7 @@ pub struct Api {
     raft: RaftHandle,
     state: watch::Receiver<Arc<State>>,
     switchboard: Switchboard,
+    artifacts: Artifacts,
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
@@ -92,6 +99,7 @@ pub struct ServerSelf {
 pub struct ApiContext {
     /// Routes log and image requests to agents.
     pub switchboard: Switchboard,
+    pub artifacts: Artifacts,
     pub sealer: Arc<Sealer>,
     /// The cluster's certificate authority, once it exists.
     pub authority: AuthorityWatch,
@@ -108,7 +116,7 @@ pub struct ApiContext {
 
 impl Api {
     pub fn new(raft: RaftHandle, place: ServerSelf, around: ApiContext) -> Api {
-        let ApiContext { switchboard, sealer, authority, clock, trouble, forward, stop } = around;
+        let ApiContext { switchboard, artifacts, sealer, authority, clock, trouble, forward, stop } = around;
         let (state, views) = (raft.state(), views::Views::default());
         let audited_forwards = streams::AuditedForwards::default();
         Api {
@@ -116,6 +124,7 @@ impl Api {
             state,
             audited_forwards,
             switchboard,
+            artifacts,
             sealer,
             authority,
             clock,
@@ -137,6 +146,10 @@ impl Api {
 
     fn present(&self) -> Arc<State> {
         self.state.borrow().clone()
+    }
+
+    fn logins<'a>(&'a self, call: &'a CallContext, project: &'a proto::id::ProjectName) -> RegistryLogins<'a> {
+        RegistryLogins { raft: &self.raft, sealer: &self.sealer, call, project }
     }
 
     /// Proposes a command for the caller and turns a rejection into an error. Either result is audited.
@@ -193,7 +206,8 @@ impl Control for Api {
     }
 
     async fn resolve_images(&self, request: Request<v1::ResolveImagesRequest>) -> Answer<v1::ResolveImagesResponse> {
-        self.resolve_images(admit(request)?).await.map(Response::new)
+        let (call, request) = admit_change(request)?;
+        self.resolve_images(&call, request).await.map(Response::new)
     }
 
     async fn delete_project(&self, request: Request<v1::DeleteProjectRequest>) -> Answer<v1::ChangeResponse> {

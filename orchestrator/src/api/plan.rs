@@ -15,6 +15,7 @@ use super::changes::applied;
 use super::field_paths::APPLY;
 use super::{Api, difference, refusal, spec};
 use crate::engine::explain::NoNode;
+use crate::engine::model::SettingsChange;
 use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
 use crate::engine::plan::Planned;
@@ -38,10 +39,14 @@ impl Api {
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
         let wall = self.clock.wall();
-        let take_over = request.take_over;
+        let (take_over, grant) = (request.take_over, super::projects::grants("grant", &request.grant)?);
         let (command, notices) = spec::admit(request, &state, call.caller())?;
         let Command::PutProject { spec, .. } = &command else { return Err(errors::unexpected(&"not a project")) };
         let (project, mut before) = (spec.name.clone(), self.uploads(&state, spec));
+        if !grant.is_empty() {
+            let change = SettingsChange::Permissions { grant, revoke: Default::default() };
+            before.push(Command::ChangeSettings { project: Some(project.clone()), change });
+        }
         let mut compose_node = String::new();
         if take_over {
             let (node, inventory) = after_retirement(&state, &project).map_err(Status::failed_precondition)?;

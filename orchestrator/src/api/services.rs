@@ -95,6 +95,7 @@ fn mounts(spec: &ContainerSpec) -> BTreeMap<String, String> {
             MountSource::Anonymous => "an anonymous volume".to_owned(),
             MountSource::Bind { path, .. } => format!("{path} of the host"),
             MountSource::Image { reference, .. } => format!("image {reference}"),
+            MountSource::Upload(upload) => format!("{} as it was uploaded", upload.name),
             MountSource::Tmpfs { .. } => "tmpfs".to_owned(),
         };
         (mount.target.clone(), if mount.read_only { source + ", read-only" } else { source })

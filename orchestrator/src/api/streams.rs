@@ -41,6 +41,8 @@ impl Tasks for Api {
     type CopyVolumeStream = Outputs;
     type TakeOverStream = Outputs;
     type PortForwardStream = Outputs;
+    type PutArtifactStream = Outputs;
+    type BuildStream = Outputs;
 
     async fn exec(&self, request: Inputs) -> Answer<Outputs> {
         // Only the program is audited: arguments often hold passwords.
@@ -72,6 +74,14 @@ impl Tasks for Api {
 
     async fn take_over(&self, request: Inputs) -> Answer<Outputs> {
         self.open_take_over(request).await.map(Response::new)
+    }
+
+    async fn put_artifact(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_upload(request).await.map(Response::new)
+    }
+
+    async fn build(&self, request: Inputs) -> Answer<Outputs> {
+        self.open_build(request).await.map(Response::new)
     }
 
     async fn port_forward(&self, request: Inputs) -> Answer<Outputs> {

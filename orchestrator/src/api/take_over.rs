@@ -19,7 +19,7 @@ impl Api {
         request: Request<Streaming<v1::StreamInput>>,
     ) -> Result<Flow<v1::StreamOutput>, Status> {
         let (call, action, inputs) = opening(request).await?;
-        let Action::TakeOver(action) = action else { return Err(wrong_opening("`take_over`")) };
+        let Action::TakeOver(mut action) = action else { return Err(wrong_opening("`take_over`")) };
         let project: ProjectName = parsed("project", &action.project).map_err(invalid)?;
         self.read_barrier().await?;
         let state = self.present();
@@ -40,6 +40,10 @@ impl Api {
         let host = state.node_name(node);
         let note = call.note(&action.project, format!("node/{host}"), detail.to_owned());
         self.change(&call, None, Command::NoteAccess { note }).await?;
+        action.access.clear();
+        for container in &action.containers {
+            action.access.push(self.logins(&call, &project).for_node(&container.image, &host).await?);
+        }
         let open = v1::StreamOpen { action: Some(Action::TakeOver(action)), ..Default::default() };
         let opened = self.switchboard.open_stream(node, open).await.map_err(|error| error.status(&host))?;
         Ok(self.relay(inputs, opened, host))

@@ -4,6 +4,7 @@
 
 pub mod delivery_state;
 mod deregistration;
+mod images;
 mod inventory;
 mod projections;
 mod session;
@@ -29,7 +30,7 @@ use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
 use crate::access::CallContext;
-use crate::engine::images::unused;
+use crate::artifacts::Artifacts;
 use crate::engine::model::AuditNote;
 use crate::engine::{Command, Outcome, State};
 use crate::leader::LeaseEvent;
@@ -58,6 +59,7 @@ struct Inner {
     loaded: Mutex<BTreeMap<NodeId, Revision>>,
     leases: mpsc::UnboundedSender<LeaseEvent>,
     switchboard: Switchboard,
+    artifacts: Artifacts,
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
@@ -81,7 +83,7 @@ impl Dispatcher {
     pub fn new(
         raft: RaftHandle,
         leases: mpsc::UnboundedSender<LeaseEvent>,
-        switchboard: Switchboard,
+        artifacts: Artifacts,
         sealer: Arc<Sealer>,
         authority: AuthorityWatch,
         clock: Arc<dyn Clock>,
@@ -96,7 +98,8 @@ impl Dispatcher {
                 projections,
                 loaded: Mutex::default(),
                 leases,
-                switchboard,
+                switchboard: artifacts.switchboard().clone(),
+                artifacts,
                 sealer,
                 authority,
                 clock,
@@ -236,12 +239,24 @@ impl Agents for Dispatcher {
         request: Request<v1::FindUnusedImagesRequest>,
     ) -> Result<Response<v1::FindUnusedImagesResponse>, Status> {
         let call = CallContext::of(request.extensions())?;
-        let request = request.into_inner();
-        let node: NodeId = request.node.parse().map_err(|e| Status::invalid_argument(format!("node: {e}")))?;
-        call.caller().speaks_for(node)?;
-        let state = self.inner.state.borrow().clone();
-        let images = request.images.into_iter().map(|image| (image.id, image.digests)).collect();
-        Ok(Response::new(v1::FindUnusedImagesResponse { ids: unused(&state, images) }))
+        self.inner.unused_images(&call, request.into_inner()).map(Response::new)
+    }
+
+    async fn fetch_artifact(
+        &self,
+        request: Request<v1::FetchArtifactRequest>,
+    ) -> Result<Response<v1::FetchArtifactResponse>, Status> {
+        let call = CallContext::of(request.extensions())?;
+        self.inner.send_artifact(&call, request.into_inner()).await?;
+        Ok(Response::new(v1::FetchArtifactResponse {}))
+    }
+
+    async fn fetch_registry_access(
+        &self,
+        request: Request<v1::FetchRegistryAccessRequest>,
+    ) -> Result<Response<v1::RegistryAccess>, Status> {
+        let call = CallContext::of(request.extensions())?;
+        self.inner.registry_access(&call, request.into_inner()).await.map(Response::new)
     }
 
     async fn push_log(
@@ -280,9 +295,11 @@ impl Agents for Dispatcher {
 /// The audit note for the first task on the node that mounts the blob.
 fn mounted(call: &CallContext, state: &State, node: NodeId, digest: &BlobDigest) -> Option<AuditNote> {
     state.tasks_on(node).find_map(|task| {
-        let file = task.container.files.iter().find(|f| f.digest == *digest)?;
+        let file = task.container.files.iter().find(|f| f.digest == *digest).map(|file| &file.name);
+        let name =
+            file.or_else(|| task.uploads().find(|upload| upload.digest == digest.0).map(|upload| &upload.name))?;
         let detail = format!("to node {node} for {}.{}", task.service.service, task.slot.0);
-        Some(call.note(task.service.project.as_str(), format!("secret/{}", file.name), detail))
+        Some(call.note(task.service.project.as_str(), format!("secret/{name}"), detail))
     })
 }
 

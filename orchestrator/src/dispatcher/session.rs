@@ -7,7 +7,7 @@ use proto::hello::VOLUMES;
 use proto::hello::{ENDPOINT_CHANGES, has_feature};
 use proto::id::{NodeId, SessionId, TaskId};
 use proto::inventory::Inventory;
-use proto::limits::LEASE_MS;
+use proto::limits::{LEASE_MS, NODE_ROUTES_MAX};
 use proto::node::{NodeConditions, NodeInfo};
 use proto::revision::Revision;
 use proto::task_state::TaskStatus;
@@ -28,7 +28,7 @@ use super::deregistration::DrainingTasks;
 use super::projections::{Projections, SharedTable};
 use super::{Inner, Line};
 use crate::access::{self, Caller};
-use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, State, WIREGUARD};
+use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, State, WIREGUARD};
 use crate::enrolment;
 use crate::leader::LeaseEvent;
 use crate::raft::{Applied, ProposeError};
@@ -152,7 +152,9 @@ async fn greet(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello) -> Re
 
 /// The facts that all servers understand.
 fn storable(info: NodeInfo, state: &State) -> NodeInfo {
-    NodeInfo { wireguard: info.wireguard.filter(|_| state.version() >= WIREGUARD), ..info }
+    let routes =
+        info.routes.iter().copied().take(if state.version() >= SHIPPING { NODE_ROUTES_MAX } else { 0 }).collect();
+    NodeInfo { wireguard: info.wireguard.filter(|_| state.version() >= WIREGUARD), routes, ..info }
 }
 
 fn unavailable(error: &ProposeError) -> Status {

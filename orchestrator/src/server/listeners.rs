@@ -9,6 +9,7 @@ use proto::v1::agents_server::AgentsServer;
 use proto::v1::control_server::ControlServer;
 use proto::v1::enrolment_server::EnrolmentServer;
 use proto::v1::history_server::HistoryServer;
+use proto::v1::projects_server::ProjectsServer;
 use proto::v1::recovery_server::RecoveryServer;
 use proto::v1::servers_server::ServersServer;
 use proto::v1::services_server::ServicesServer;
@@ -185,6 +186,7 @@ fn with_api(routes: Routes, api: Api) -> Routes {
     let tasks = TasksServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
     let services = ServicesServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
     let history = HistoryServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
+    let routes = routes.add_service(ProjectsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(crate::api::metrics::MetricsPages(api.clone()));
     routes.add_service(services).add_service(history).add_service(tasks).add_service(control(api))
 }

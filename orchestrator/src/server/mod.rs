@@ -173,6 +173,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
 
     let stop = CancellationToken::new();
     let switchboard = Switchboard::default();
+    let artifacts = crate::artifacts::Artifacts::new(raft.clone(), switchboard.clone());
     let (lease_sender, lease_events) = mpsc::unbounded_channel();
     let leading = tokio::spawn(leader::run(raft.clone(), lease_events, stop.clone()));
     let is_alone = raft.is_alone().await?;
@@ -211,6 +212,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
             place,
             ApiContext {
                 switchboard: switchboard.clone(),
+                artifacts: artifacts.clone(),
                 sealer: sealer.clone(),
                 authority: authority.clone(),
                 clock: clock.clone(),
@@ -222,7 +224,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         dispatcher: Dispatcher::new(
             raft.clone(),
             lease_sender,
-            switchboard.clone(),
+            artifacts.clone(),
             sealer.clone(),
             authority.clone(),
             clock.clone(),
@@ -246,6 +248,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(crate::certificates::run(store, stop.clone())),
         tokio::spawn(crate::image_ports::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
+        tokio::spawn(crate::artifacts::run(artifacts, stop.clone())),
         tokio::spawn(agreement.run(raft.clone(), peers.clone(), config.data_dir.clone(), stop.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),
         tokio::spawn(rotation::hold(raft.clone(), sealer.clone(), peers.clone(), stop.clone())),

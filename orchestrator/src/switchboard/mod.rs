@@ -2,6 +2,7 @@
 //!
 //! `dispatcher` registers sessions and delivers chunks; `api` opens streams. A slow reader applies backpressure.
 
+pub mod call;
 pub mod streams;
 
 use proto::id::{NodeId, SessionId};

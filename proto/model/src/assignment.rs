@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use crate::id::{ClusterId, NodeId, ServiceKey, ServiceName, SessionId, Slot, TaskId};
 use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
+use crate::needs::Permission;
 use crate::ranges::{Cidr, only_v4};
 use crate::revision::{Epoch, Revision};
 use crate::spec::{ContainerSpec, ExposedPort, HealthSpec, PortSpec, RestartPolicy, VolumeSpec};
@@ -137,6 +138,12 @@ pub struct Assignment {
     /// `start_period` is added.
     #[serde(default = "ready_within_default_ms")]
     pub ready_within_ms: u64,
+    /// What an admin has granted to its project. Empty unless the node leaves that decision to the cluster.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub granted: BTreeSet<Permission>,
+    /// The node's name in the cluster, if the container has placeholders.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub node_name: String,
     /// It may run only while the node holds a lease for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fenced: bool,

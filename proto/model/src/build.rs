@@ -1,7 +1,7 @@
 //! A service's `build` section (Compose Build Specification).
 //!
-//! Not stored in State: images are built locally before the project is applied. Produced by ctl and executed by the
-//! agent's `runtime::build`.
+//! Not stored in State: images are built before the project is applied. Produced by the Compose loader and executed by
+//! the crate `builder`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -6,6 +6,7 @@
 pub const POST_START: &str = "post_start";
 pub const CHECK_FAILED: &str = "health check failed: ";
 pub const NOT_PULLED: &str = "cannot be pulled";
+pub const NOT_SHIPPED: &str = "cannot be fetched from the cluster";
 pub const EXITED_WITH: &str = "exited with code ";
 pub const WAITS_FOR_NODE: &str = "waits for node";
 pub const STILL_REGISTERED: &str = "drains once it is out of the load balancing on ";
@@ -48,7 +49,7 @@ impl Cause<'_> {
             None if message.starts_with(STILL_REGISTERED) => Cause::StillRegistered,
             None if message.starts_with(STOPPED_FROM_OUTSIDE) => Cause::StoppedFromOutside,
             None if message.starts_with(DATA_BLOCKED) => Cause::DataBlocked,
-            None if message.contains(NOT_PULLED) => Cause::ImagePull,
+            None if message.contains(NOT_PULLED) || message.contains(NOT_SHIPPED) => Cause::ImagePull,
             None => code.map_or(Cause::Other, Cause::Exit),
         }
     }

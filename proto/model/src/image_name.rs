@@ -1,5 +1,7 @@
 //! Parses image references: `[REGISTRY/]REPOSITORY[:TAG][@DIGEST]`.
 
+pub const DOCKER_HUB: &str = "docker.io";
+
 /// Splits off the tag. Only a colon after the last slash starts a tag; an earlier one is the registry's port.
 pub fn split_tag(name: &str) -> (&str, Option<&str>) {
     let last = name.rfind('/').map_or(0, |i| i + 1);
@@ -24,6 +26,40 @@ pub fn is_same_repository(one: &str, other: &str) -> bool {
     short(one) == short(other)
 }
 
+/// The host of the registry that an image's name points to, as `normal_registry` writes it.
+pub fn registry(name: &str) -> String {
+    match name.split_once('/') {
+        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => normal_registry(first),
+        _ => DOCKER_HUB.to_owned(),
+    }
+}
+
+/// One spelling of a registry: its host and port in lower case, without a scheme or path.
+pub fn normal_registry(written: &str) -> String {
+    let rest = written.split_once("://").map_or(written, |(_, rest)| rest);
+    match rest.split('/').next().unwrap_or(rest).to_ascii_lowercase().as_str() {
+        "index.docker.io" | "registry-1.docker.io" | "registry.hub.docker.com" => DOCKER_HUB.to_owned(),
+        host => host.to_owned(),
+    }
+}
+
+/// Whether the text is `sha256:` and 64 hexadecimal digits in lower case.
+pub fn is_sha256(text: &str) -> bool {
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    text.strip_prefix("sha256:").is_some_and(|hex| hex.len() == 64 && hex.bytes().all(is_digit))
+}
+
+/// One name for an architecture: kernels and image registries call the same thing differently.
+pub fn architecture(name: &str) -> &str {
+    match name {
+        "x86_64" | "x86-64" => "amd64",
+        "aarch64" => "arm64",
+        "i386" | "i686" => "386",
+        "armv7l" | "armhf" => "arm",
+        other => other,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -40,5 +76,20 @@ mod tests {
         }
         assert!(is_same_repository("postgres:15", "docker.io/library/postgres@sha256:12"));
         assert!(!is_same_repository("me/postgres", "postgres"));
+    }
+
+    #[test]
+    fn a_registry_has_one_spelling() {
+        for (name, host) in [
+            ("postgres:15", "docker.io"),
+            ("me/app", "docker.io"),
+            ("index.docker.io/me/app", "docker.io"),
+            ("GHCR.io/me/app:1", "ghcr.io"),
+            ("localhost/app", "localhost"),
+            ("10.0.0.1:5000/app", "10.0.0.1:5000"),
+        ] {
+            assert_eq!(registry(name), host);
+        }
+        assert_eq!(normal_registry("https://index.docker.io/v1/"), DOCKER_HUB);
     }
 }

@@ -65,6 +65,11 @@ pub fn of_node<'a>(
     agent.chain(operator).map(|(key, value)| (key.as_str(), value.as_str())).collect()
 }
 
+/// The interface name of a node's bridge, within the kernel's 15 characters.
+pub fn bridge_name(cluster: crate::id::ClusterId) -> String {
+    format!("wh-{}", cluster.short())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

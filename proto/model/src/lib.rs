@@ -3,6 +3,7 @@
 //! Nothing here knows protobuf, gRPC, TLS, a clock or a runtime, so the engines and the Compose loader depend on this
 //! crate alone. `proto` converts these types to and from the wire, and re-exports them.
 
+pub mod artifact;
 pub mod assignment;
 pub mod build;
 pub mod cause;
@@ -18,6 +19,7 @@ pub mod inventory;
 pub mod join_token;
 pub mod label;
 pub mod limits;
+pub mod login;
 pub mod names;
 pub mod needs;
 pub mod node;
@@ -29,5 +31,6 @@ pub mod spec;
 pub mod states;
 pub mod syntax;
 pub mod task_state;
+pub mod template;
 
 pub use proto_route as route;

@@ -125,3 +125,26 @@ pub const INVENTORY_EXTRA_MAX_BYTES: usize = 128 * 1024;
 pub const INVENTORY_USERS_MAX: usize = 8;
 /// Projects and foreign writers that an admin can allow for one volume.
 pub const VOLUME_GRANTS_MAX: usize = 100;
+
+/// Nodes that keep each shipped image and uploaded directory, so that it survives the loss of any one.
+pub const ARTIFACT_COPIES: usize = 2;
+/// Shipped images and large directories of one project: ten releases of 200 services that all change every time.
+pub const ARTIFACTS_PER_PROJECT_MAX: usize = 2_000;
+/// Layers of a shipped image. Docker itself stops at 127.
+pub const ARTIFACT_LAYERS_MAX: usize = 256;
+/// Platforms of a shipped image.
+pub const ARTIFACT_PLATFORMS_MAX: usize = 8;
+/// Uncompressed bytes of one layer.
+pub const LAYER_MAX_BYTES: u64 = 64 << 30;
+/// Bytes of the files that a build reads from one context.
+pub const BUILD_CONTEXT_MAX_BYTES: u64 = 10 << 30;
+/// Bytes of the files of one uploaded directory. Each task unpacks a copy.
+pub const UPLOAD_MAX_BYTES: u64 = 2 << 30;
+/// Files and directories in one uploaded directory.
+pub const UPLOAD_ENTRIES_MAX: usize = 200_000;
+/// Stored secrets of one project; and as many registry logins, and pulled images that wait for an apply.
+pub const PROJECT_SETTINGS_MAX: usize = 500;
+/// Bytes of a registry's password. Cloud registries use tokens of a few thousand.
+pub const PASSWORD_MAX_BYTES: usize = 16 * 1024;
+/// Routes of a host that its node reports.
+pub const NODE_ROUTES_MAX: usize = 256;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use crate::id::{NodeId, ServiceKey, TaskId};
 use crate::overlay::WireguardInfo;
+use crate::ranges::Cidr;
 use crate::spec::PortSpec;
 
 /// Feature of an agent: it honours `Desired::Prepare`.
@@ -16,6 +17,8 @@ pub const FEATURE_FENCE: &str = "fence";
 pub const FEATURE_OVERLAY: &str = "overlay";
 /// Agent feature: it reports an `Inventory`, and honours the checks on a task's data.
 pub const FEATURE_VOLUMES: &str = "volumes";
+/// The agent runs on a server's host, which `node.role == manager` asks for.
+pub const FEATURE_SERVER_HOST: &str = "server-host";
 /// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.
 pub const FEATURE_ENCRYPT: &str = "encrypt";
 
@@ -45,6 +48,9 @@ pub struct NodeInfo {
     pub features: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wireguard: Option<WireguardInfo>,
+    /// The networks that the host has routes to, except those of containers. Since State version 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Cidr>,
 }
 
 /// Node-level status that does not belong to any one task.

@@ -112,6 +112,8 @@ impl From<&Assignment> for v1::Assignment {
             fenced: a.fenced,
             depends_on: texts(&a.depends_on),
             data_checks: list_to(&a.data_checks),
+            granted: texts(&a.granted),
+            node_name: a.node_name.clone(),
         }
     }
 }
@@ -140,6 +142,9 @@ impl TryFrom<v1::Assignment> for Assignment {
             fenced: w.fenced,
             depends_on: parsed_list("depends_on", &w.depends_on)?.into_iter().collect(),
             data_checks: list_from("data_checks", w.data_checks)?,
+            // A permission of a later release means nothing to this one.
+            granted: w.granted.iter().filter_map(|word| word.parse().ok()).collect(),
+            node_name: w.node_name,
         })
     }
 }

@@ -111,6 +111,7 @@ impl From<&Mount> for v1::Mount {
                 wire.subpath.clone_from(subpath);
                 Source::Image(reference.clone())
             }
+            MountSource::Upload(upload) => Source::Upload(upload.into()),
             MountSource::Tmpfs { size_bytes, mode } => Source::Tmpfs(Tmpfs { size_bytes: *size_bytes, mode: *mode }),
         });
         wire
@@ -128,6 +129,7 @@ impl TryFrom<v1::Mount> for Mount {
                 MountSource::Bind { path, create, propagation }
             }
             Source::Image(reference) => MountSource::Image { reference, subpath: w.subpath },
+            Source::Upload(upload) => MountSource::Upload(upload.try_into()?),
             Source::Tmpfs(tmpfs) => MountSource::Tmpfs { size_bytes: tmpfs.size_bytes, mode: tmpfs.mode },
         };
         let selinux = match w.selinux.as_str() {

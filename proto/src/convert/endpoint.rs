@@ -3,6 +3,8 @@
 //! The protobuf message contains its service key while the domain type is a map value, so conversions use the pair.
 
 use imbl::OrdMap;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use super::spec::{aliases_from, aliases_to, links_from};
@@ -36,7 +38,16 @@ mirror!(ServiceNetwork {
     borrowed: same,
     expects_endpoint: same,
     on_lost_nodes: texts,
+    fixed_addresses: via(addresses_to, addresses_from),
 });
+
+fn addresses_to(addresses: &BTreeMap<String, Ipv4Addr>) -> BTreeMap<String, String> {
+    addresses.iter().map(|(network, address)| (network.clone(), address.to_string())).collect()
+}
+
+fn addresses_from(field: &str, wire: BTreeMap<String, String>) -> Result<BTreeMap<String, Ipv4Addr>, ConvertError> {
+    wire.into_iter().map(|(network, address)| Ok((network, super::parsed(field, &address)?))).collect()
+}
 
 /// `Running` is sent as `Starting` plus a separate `running` flag, which older versions ignore.
 impl From<EndpointState> for v1::EndpointState {

@@ -52,6 +52,7 @@ macro_rules! enumeration {
 #[macro_use]
 mod mirror;
 
+mod artifact;
 mod assignment;
 mod container;
 mod endpoint;
@@ -61,6 +62,8 @@ mod route;
 mod spec;
 mod states;
 mod status;
+
+pub use artifact::checked_manifest;
 #[cfg(test)]
 pub(crate) mod tests;
 

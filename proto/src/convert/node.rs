@@ -9,6 +9,7 @@ use crate::v1;
 mirror!(NodeInfo {
     id: hex,
     hostname: same,
+    routes: texts,
     agent_version: same,
     engine_version: same,
     os: same,

@@ -25,7 +25,7 @@ enumeration!(UpdateOrder { StartFirst, StopFirst });
 enumeration!(FailureAction { Rollback, Pause, Continue });
 enumeration!(DependencyCondition { Started, Healthy, Completed });
 
-mirror!(ProjectSpec { name: text, services: map, volumes: map, networks: set });
+mirror!(ProjectSpec { name: text, services: map, volumes: map, networks: set, directories: map });
 mirror!(ServiceSpec {
     container: via(container_to, container_from),
     replicas: same,
@@ -78,7 +78,14 @@ mirror!(PortSpec {
 mirror!(PortRange { first: port, last: port });
 mirror!(ExposedPort { port: port, protocol: word });
 mirror!(Dependency { condition: word, required: same, restart: same });
-mirror!(VolumeSpec { docker_name: same, external: same, labels: same, driver: same, driver_opts: same });
+mirror!(VolumeSpec {
+    docker_name: same,
+    external: same,
+    labels: same,
+    driver: same,
+    driver_opts: same,
+    seed: message_if
+});
 
 type Aliases = BTreeMap<String, BTreeSet<String>>;
 

@@ -82,6 +82,8 @@ fn set() -> AssignmentSet {
         fenced: true,
         depends_on: ["db".parse().expect("name")].into(),
         data_checks: Vec::new(),
+        granted: Default::default(),
+        node_name: Default::default(),
     };
     AssignmentSet {
         cluster: ClusterId(u64::MAX),
@@ -122,6 +124,7 @@ fn table() -> EndpointTable {
             borrowed: true,
             expects_endpoint: true,
             on_lost_nodes: vec![[10, 210, 2, 7].into()],
+            fixed_addresses: Default::default(),
         },
         aliases: BTreeSet::from(["www".to_owned()]),
         links: BTreeMap::from([("database".to_owned(), "db".parse().expect("name"))]),
@@ -188,6 +191,7 @@ fn node() -> NodeInfo {
         labels: pairs("disk", "fast"),
         features: ["ipv6".to_owned()].into(),
         wireguard: Some(crate::overlay::WireguardInfo { public_key: crate::overlay::WireguardKey([7; 32]), port: 51 }),
+        routes: Default::default(),
     }
 }
 

@@ -254,6 +254,12 @@ async fn connect_one(
     Ok(stream)
 }
 
+/// The certificates of a PEM file, in DER.
+pub fn certificates_in(pem: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    use rustls::pki_types::pem::PemObject;
+    CertificateDer::pem_slice_iter(pem).flatten().map(|certificate| certificate.to_vec())
+}
+
 fn verifier_of(
     authority: &[u8],
     provider: &Arc<CryptoProvider>,

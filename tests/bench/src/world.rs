@@ -83,5 +83,6 @@ pub(super) fn project(index: u32, services: u32, replicas: u32) -> ProjectSpec {
         services: (0..services).map(|n| (format!("service-{n}").parse().expect("a name"), service(n))).collect(),
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
+        directories: Default::default(),
     }
 }

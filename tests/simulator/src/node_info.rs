@@ -20,5 +20,6 @@ pub fn node_info(id: NodeId, hostname: impl Into<String>) -> NodeInfo {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        routes: Default::default(),
     }
 }

@@ -20,14 +20,12 @@ pub enum EngineKind {
 }
 
 /// The engines of a test's hosts.
-///
-/// All hosts of a test have the same image store, because a cluster cannot mix the stores yet. An image that was loaded
-/// has another id in each store, and `apply` pins one id for all nodes, so the nodes with the other store cannot start it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engines {
     /// Docker 28 and the installed Docker, in turns.
     ClassicStore,
-    ContainerdStore,
+    /// The containerd store first, then both classic ones. An image that was loaded has another id in each store.
+    Mixed,
 }
 
 impl Engines {
@@ -35,7 +33,7 @@ impl Engines {
     pub fn kind(self, at: usize) -> EngineKind {
         match self {
             Engines::ClassicStore => [EngineKind::Classic, EngineKind::Installed][at % 2],
-            Engines::ContainerdStore => EngineKind::Containerd,
+            Engines::Mixed => [EngineKind::Containerd, EngineKind::Classic, EngineKind::Installed][at % 3],
         }
     }
 }

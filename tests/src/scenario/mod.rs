@@ -227,6 +227,7 @@ impl World {
             services: BTreeMap::new(),
             volumes: BTreeMap::new(),
             networks: BTreeSet::new(),
+            directories: Default::default(),
         };
         for line in block {
             let words: Vec<&str> = line.split_whitespace().collect();

@@ -2,6 +2,7 @@
 
 mod audit;
 mod certificates;
+mod check_is_apply;
 mod completion;
 mod descriptors;
 mod disk_faults;

@@ -65,14 +65,17 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
             let spec = v1::ProjectSpec { name: project.into(), ..Default::default() };
             v1::ResolveImagesRequest { project: Some(spec) }.encode_to_vec()
         }
-        "FindUnusedImages" => v1::FindUnusedImagesRequest { node: node.into(), images: Vec::new() }.encode_to_vec(),
+        "FindUnusedImages" => {
+            v1::FindUnusedImagesRequest { node: node.into(), images: Vec::new(), artifacts: Default::default() }
+                .encode_to_vec()
+        }
         "DeleteProject" => v1::DeleteProjectRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "DeleteService" => v1::DeleteServiceRequest { service, ..Default::default() }.encode_to_vec(),
         "ScaleService" => v1::ScaleServiceRequest { service, ..Default::default() }.encode_to_vec(),
         "SteerRollout" => v1::SteerRolloutRequest { service, ..Default::default() }.encode_to_vec(),
         "GetHistory" => v1::GetHistoryRequest { service }.encode_to_vec(),
         "Why" => v1::WhyRequest { service, ..Default::default() }.encode_to_vec(),
-        "Exec" | "Attach" | "CopyIn" | "CopyOut" | "PortForward" => {
+        "Exec" | "Attach" | "CopyIn" | "CopyOut" | "PortForward" | "PutArtifact" | "Build" => {
             let open = v1::StreamOpen { service, ..Default::default() };
             v1::StreamInput::from(proto::streams::Input::Open(open)).encode_to_vec()
         }
@@ -93,6 +96,17 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
         }
         "WatchEvents" => {
             v1::WatchEventsRequest { project: project.into(), once: true, ..Default::default() }.encode_to_vec()
+        }
+        // In these, the project is the first field, and in the next the second.
+        "GetSettings" | "GetDeployment" | "RevealLogin" | "KeepArtifact" | "ImportBuild" | "PullImage" => {
+            v1::GetSettingsRequest { project: project.into() }.encode_to_vec()
+        }
+        "SetPermissions" | "PutLogin" | "RemoveLogin" | "PutSecret" | "RemoveSecret" => {
+            v1::SetPermissionsRequest { project: project.into(), ..Default::default() }.encode_to_vec()
+        }
+        "FetchArtifact" => v1::FetchArtifactRequest { node: node.into(), ..Default::default() }.encode_to_vec(),
+        "FetchRegistryAccess" => {
+            v1::FetchRegistryAccessRequest { node: node.into(), ..Default::default() }.encode_to_vec()
         }
         "FetchBlob" => v1::FetchBlobRequest { node: node.into(), digest: "0".repeat(64) }.encode_to_vec(),
         "Session" => {

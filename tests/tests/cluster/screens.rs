@@ -93,6 +93,7 @@ impl Screen {
             advertised: Default::default(),
             watchdog: Default::default(),
             halt: Default::default(),
+            deny: Default::default(),
         };
         let stop = CancellationToken::new();
         let runs = agent::run_on(config, Arc::new(engine.clone()), agent::clock::Clock::real(), stop.clone());

@@ -26,6 +26,7 @@ mod refusals;
 mod restarts;
 mod runtime;
 mod servers_gone;
+mod shipping;
 mod shop;
 mod stack;
 mod strangers;

@@ -5,9 +5,9 @@
 #![allow(clippy::unwrap_used)]
 
 use agent::link::ServerAddress;
-use agent::runtime::build::build_image;
 use agent::runtime::docker::{DEFAULT_ENDPOINT, DockerRuntime};
 use agent::{Config, run_on, teardown};
+use builder::build_image;
 use proto::assignment::{Assignment, AssignmentSet, Desired, NodeNetwork};
 use proto::build::{BuildContext, BuildSpec};
 use proto::hello::hello;
@@ -100,6 +100,20 @@ impl Agents for Server {
         Err(Status::not_found("none"))
     }
 
+    async fn fetch_artifact(
+        &self,
+        _: Request<v1::FetchArtifactRequest>,
+    ) -> Result<Response<v1::FetchArtifactResponse>, Status> {
+        Err(Status::not_found("nothing was shipped"))
+    }
+
+    async fn fetch_registry_access(
+        &self,
+        _: Request<v1::FetchRegistryAccessRequest>,
+    ) -> Result<Response<v1::RegistryAccess>, Status> {
+        Ok(Response::new(v1::RegistryAccess::default()))
+    }
+
     async fn push_log(
         &self,
         _: Request<Streaming<v1::PushLogRequest>>,
@@ -138,6 +152,8 @@ fn set(node: NodeId, image: &str) -> AssignmentSet {
         fenced: false,
         depends_on: Default::default(),
         data_checks: Vec::new(),
+        granted: Default::default(),
+        node_name: Default::default(),
     };
     let (subnet, gateway) = ("10.233.77.0".parse().unwrap(), "10.233.77.1".parse().unwrap());
     AssignmentSet {
@@ -187,7 +203,9 @@ async fn build(dir: &std::path::Path) -> String {
     std::fs::write(context.join("Dockerfile"), "FROM scratch\nCOPY busybox /bin/busybox\n").unwrap();
     let request =
         BuildSpec { context: BuildContext::Directory(context), tags: vec![tag.clone()], ..BuildSpec::default() };
-    build_image(&DockerRuntime::new(&endpoint()), request, |_| ()).await.expect("the engine builds");
+    build_image(&shipping::engine::Engine::at(&endpoint()), &request, None, &mut |_| ())
+        .await
+        .expect("the engine builds");
     tag
 }
 
@@ -209,6 +227,7 @@ async fn a_node_runs_restarts_adopts_and_leaves_nothing_behind() {
         advertised: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
+        deny: Default::default(),
     };
 
     let run = |config, stop| {

@@ -321,6 +321,8 @@ fn assignment(loaded: &Loaded, name: &ServiceName, service: &ServiceSpec) -> Ass
         fenced: false,
         depends_on: Default::default(),
         data_checks: Vec::new(),
+        granted: Default::default(),
+        node_name: Default::default(),
     }
 }
 

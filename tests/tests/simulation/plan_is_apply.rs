@@ -52,6 +52,7 @@ fn project(parts: &[Part]) -> ProjectSpec {
         services: BTreeMap::new(),
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
+        directories: Default::default(),
     };
     let names: Vec<ServiceName> = ["a", "b", "c", "d"].iter().map(|n| n.parse().expect("a name")).collect();
     for (at, part) in parts.iter().enumerate() {
@@ -108,6 +109,7 @@ impl Cluster {
                     labels: BTreeMap::new(),
                     features: ["prepare".to_owned()].into(),
                     wireguard: None,
+                    routes: Default::default(),
                 },
             });
         }

@@ -33,6 +33,12 @@ impl Names {
         Some((*self.short.get(*service)?, rest.len()))
     }
 
+    /// Like `find`, for the name that Swarm gives to a service of a stack: `PROJECT_SERVICE`.
+    pub(super) fn find_of_stack(&self, project: &[u8], labels: &[&[u8]]) -> Option<(usize, usize)> {
+        let (name, rest) = labels.split_last()?;
+        Some((*self.short.get(name.strip_prefix(project)?.strip_prefix(b"_")?)?, rest.len()))
+    }
+
     /// Resolves a container name (`PROJECT-SERVICE-SLOT`) or hostname (`SERVICE-SLOT`) to service and slot. Clustered
     /// applications advertise their hostname to their peers.
     pub(super) fn find_container(&self, project: &[u8], labels: &[&[u8]]) -> Option<(usize, u32)> {

@@ -128,8 +128,7 @@ impl Kernel {
         if let Some(ranges) = plan.table.ranges
             && (old.is_none() || lost_endpoint)
         {
-            let is_stale =
-                |dialled, endpoint| ranges.services.contains(dialled) && !self.elements.leads_to(dialled, endpoint);
+            let is_stale = |dialled, endpoint| self.elements.is_stale(ranges.services, dialled, endpoint);
             if let Err(error) = conntrack::delete_stale(is_stale) {
                 tracing::warn!(%error, "cannot delete conntrack entries; UDP clients may keep sending to a removed task");
             }

@@ -97,8 +97,9 @@ fn service_addresses(
     }
     let echo = plan.table.ranges.map(|ranges| echo_address(ranges.services));
     let echo = echo.map(|echo| format!("ip daddr {echo} dnat ip to ip saddr")).unwrap_or_default();
+    let fixed = fixed_addresses(table, plan, elements);
     let rules = format!(
-        "iifname != {bridge} accept
+        "iifname != {bridge} accept{fixed}
          ip saddr @spread ip daddr vmap @nearby
          ip daddr vmap @services
          {echo}"
@@ -115,6 +116,34 @@ fn service_addresses(
          iifname {bridge} oifname != {bridge} ip saddr {subnet} masquerade"
     );
     table.chain("source_nat", Some("nat hook postrouting priority 110"), &rules);
+}
+
+/// Leads the fixed addresses outside the cluster's range to their services, for their own project's tasks on the
+/// same network only: else a project could take over any address that another one dials. Returns the rule for that, if
+/// any local task needs it.
+fn fixed_addresses(table: &mut Table, plan: &NetworkPlan, elements: &ServiceElements) -> &'static str {
+    let mut verdicts = BTreeMap::new();
+    for key in &elements.with_fixed_addresses {
+        let Some(network) = plan.table.services.get(key).map(|service| &service.network) else { continue };
+        let Some(own) = network.address else { continue };
+        let (chain, known) = (format!("fixed_{}", own.to_bits()), verdicts.len());
+        for (name, fixed) in &network.fixed_addresses {
+            let is_on = |key| plan.table.services.get(key).is_some_and(|s| s.network.aliases.contains_key(name));
+            let clients =
+                plan.tasks.values().filter(|task| task.service.project == key.project && is_on(&task.service));
+            verdicts.extend(clients.map(|task| (format!("{} . {fixed}", task.address), format!("goto {chain}"))));
+        }
+        let targets = Vec::from_iter(elements.targets(own).iter().enumerate().map(|(at, to)| format!("{at} : {to}")));
+        let balance = format!("dnat ip to numgen random mod {} map {{ {} }}", targets.len(), targets.join(", "));
+        if verdicts.len() > known {
+            table.chain(&chain, None, if targets.is_empty() { "drop" } else { &balance });
+        }
+    }
+    if verdicts.is_empty() {
+        return "";
+    }
+    table.map("fixed", "ipv4_addr . ipv4_addr : verdict", verdicts);
+    "\nip saddr . ip daddr vmap @fixed"
 }
 
 /// Makes conntrack forget a closed connection to a service address before its task has drained. Not every kernel can.

@@ -13,6 +13,7 @@ use bollard::query_parameters::{
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::label;
+use proto::needs::Grants;
 use proto::spec::{ContainerSpec, Logging};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
@@ -76,8 +77,8 @@ impl DockerRuntime {
     }
 
     async fn make(&self, request: &CreateRequest, mut body: ContainerCreateBody) -> Result<Created, RuntimeError> {
-        body.image = Some(self.known_name(&request.assignment.container).await?);
-        let reference = &*translate::image_reference(&request.assignment.container);
+        let reference = &self.known_name(request).await?;
+        body.image = Some(reference.clone());
         let platform = request.assignment.container.platform.clone().unwrap_or_default();
         let options = CreateContainerOptions { name: Some(request.name.clone()), platform };
         let limit = self.deadlines().make;
@@ -96,7 +97,7 @@ impl DockerRuntime {
             (_, known) => known,
         };
         let image_entrypoint = match translate::needs_image_entrypoint(spec) {
-            true => self.image_entrypoint(&translate::image_reference(spec)).await?,
+            true => self.image_entrypoint(&self.known_name(request).await?).await?,
             false => None,
         };
         let features = self.features().await?;
@@ -108,13 +109,13 @@ impl DockerRuntime {
     async fn features(&self) -> Result<BTreeSet<String>, RuntimeError> {
         let version = self.client().await.map_err(|e| self.failed(CREATE, Object::Engine, e))?.client_version();
         let api_version = format!("{}.{}", version.major_version, version.minor_version);
-        Ok(translate::abilities::features(&self.shared.allowed, &api_version))
+        Ok(self.features_at(&api_version))
     }
 
-    pub(super) async fn admits_container(&self, spec: &ContainerSpec) -> Result<(), RuntimeError> {
+    pub(super) async fn admits_container(&self, spec: &ContainerSpec, granted: &Grants) -> Result<(), RuntimeError> {
         // Volume drivers and options are checked later, at creation.
         let volumes = proto::needs::Volumes::new();
-        let lack = proto::needs::lack(spec, &volumes, &self.features().await?, &[self.socket_path()]);
+        let lack = proto::needs::lack(spec, &volumes, &self.features().await?, granted, &[self.socket_path()]);
         lack.map_or(Ok(()), |lack| Err(RuntimeError::Lacking { lack }))
     }
 

@@ -168,7 +168,10 @@ pub fn pull_cause(words: &str) -> String {
         (&["no matching manifest"], "the image is not built for this node's platform"),
         (&["x509", "server gave http response"], "make the engine trust this registry"),
         (&["manifest unknown", "not found: manifest", "manifest for"], "check the tag"),
-        (&["denied", "unauthorized", "authentication required"], "check the name, and whether it needs credentials"),
+        (
+            &["denied", "unauthorized", "authentication required", "no basic auth"],
+            "check the name; if it is private, run `ctl registry login`",
+        ),
         (
             &["dial tcp", "no such host", "i/o timeout", "connection refused", "server misbehaving", "client.timeout"],
             "check that this node can reach the registry, or load the image here with `docker load`",
@@ -264,7 +267,7 @@ mod tests {
     fn pulls_come_with_a_remedy() {
         for (words, remedy) in [
             ("Get \"https://r/v2/\": dial tcp: lookup r on 1.1.1.1:53: no such host", "docker load"),
-            ("pull access denied for x, repository does not exist", "credentials"),
+            ("pull access denied for x, repository does not exist", "ctl registry login"),
             ("manifest for nginx:nope not found: manifest unknown: manifest unknown", "check the tag"),
             ("toomanyrequests: You have reached your pull rate limit", "mirror"),
             ("write /var/lib/docker/tmp/x: no space left on device", "disk space"),

@@ -1,15 +1,19 @@
 //! Docker calls for engine information and images.
 
-use super::super::translate::{self, abilities, image};
-use super::super::{EngineInfo, ImageInfo, RuntimeError};
-use super::DockerRuntime;
+use super::super::translate::{self, image};
+use super::super::{CreateRequest, EngineInfo, ImageInfo, RuntimeError};
 use super::failure::{Object, pull_cause};
+use super::{DockerRuntime, plain};
+use bollard::errors::Error;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::{CreateImageOptions, ListImagesOptions, RemoveImageOptions, TagImageOptions};
 use futures_util::StreamExt;
-use proto::spec::ContainerSpec;
+use proto::login::{Login, RegistryAccess};
+use proto::needs::{NodePolicy, Permission};
+use shipping::docker_config::DockerConfig;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use std::sync::{MutexGuard, PoisonError};
 
 const INFO: &str = "get engine info";
 const IMAGE: &str = "inspect an image";
@@ -29,7 +33,7 @@ impl DockerRuntime {
         let api_version = version.api_version.unwrap_or_default();
         Ok(EngineInfo {
             version: version.version.unwrap_or_default(),
-            features: abilities::features(&self.shared.allowed, &api_version),
+            features: self.features_at(&api_version),
             api_version,
             os: info.os_type.unwrap_or_default(),
             arch: info.architecture.unwrap_or_default(),
@@ -62,8 +66,17 @@ impl DockerRuntime {
 
     async fn image_inspected(&self, reference: &str) -> Result<ImageInspect, RuntimeError> {
         let limit = self.deadlines().look;
-        self.call(IMAGE, Object::Image(reference), limit, |docker| async move { docker.inspect_image(reference).await })
-            .await
+        self.call(IMAGE, Object::Image(reference), limit, |docker| async move {
+            match docker.inspect_image(reference).await {
+                // bollard cannot decode the `"RootFS":{}` of an image that the containerd store has only unpacked.
+                Err(Error::JsonDataError { .. } | Error::JsonSerdeError { .. }) => {
+                    let path = format!("/images/{}/json", plain::encode(reference));
+                    image::without_layers(plain::get(self.socket_path(), &path).await?).map_err(Error::from)
+                }
+                answer => answer,
+            }
+        })
+        .await
     }
 
     pub(super) async fn all_images(&self) -> Result<BTreeSet<String>, RuntimeError> {
@@ -89,12 +102,45 @@ impl DockerRuntime {
         super::gone_is_fine(removed.await.map(drop))
     }
 
-    pub(super) async fn digest_in_registry(&self, reference: &str) -> Result<String, RuntimeError> {
+    pub(super) async fn digest_in_registry(
+        &self,
+        reference: &str,
+        access: &RegistryAccess,
+    ) -> Result<String, RuntimeError> {
         let (thing, limit) = (Object::Image(reference), self.deadlines().registry);
-        let asked = self
-            .call(REGISTRY, thing, limit, |docker| async move { docker.inspect_registry_image(reference, None).await });
+        let login = self.login(reference, access).await;
+        let asked = self.call(REGISTRY, thing, limit, |docker| async move {
+            logged_in(docker, login).inspect_registry_image(reference, None).await
+        });
         let missing = || RuntimeError::NotFound { what: format!("the digest of `{reference}`") };
         asked.await?.descriptor.digest.ok_or_else(missing)
+    }
+
+    pub(super) async fn confirm_digest(&self, reference: &str) -> bool {
+        let (_, digest) = image::split_reference(reference);
+        if !self.in_registry().contains(digest) && self.digest_in_registry(reference, &Default::default()).await.is_ok()
+        {
+            self.in_registry().insert(digest.to_owned());
+        }
+        self.in_registry().contains(digest)
+    }
+
+    fn in_registry(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.shared.in_registry.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The host's own login is read anew each time, because a cloud's token lasts only hours.
+    async fn login(&self, reference: &str, access: &RegistryAccess) -> Option<Login> {
+        let granted = [Permission::HostLogins].into();
+        if access.host_logins && NodePolicy(&self.features_at("")).allows(Permission::HostLogins, &granted) {
+            let registry = proto::image_name::registry(reference);
+            match DockerConfig::of(|name| std::env::var(name).ok()).login(&registry).await {
+                Ok(None) => {}
+                Ok(login) => return login,
+                Err(cause) => tracing::warn!(registry, cause, "cannot get this host's login"),
+            }
+        }
+        access.login.clone()
     }
 
     pub(super) async fn name_if_free(&self, reference: &str, name: &str) -> Result<(), RuntimeError> {
@@ -111,19 +157,30 @@ impl DockerRuntime {
     }
 
     /// The image reference for a new container: the readable tag if it still points to the pinned image, else the pin.
-    pub(super) async fn known_name(&self, spec: &ContainerSpec) -> Result<String, RuntimeError> {
-        let reference = translate::image_reference(spec);
-        if reference == spec.image {
-            return Ok(reference.into_owned());
+    pub(super) async fn known_name(&self, request: &CreateRequest) -> Result<String, RuntimeError> {
+        let (project, spec) = (&request.assignment.service.project, &request.assignment.container);
+        for reference in translate::image_references(project, spec).into_iter().filter(|one| *one != spec.image) {
+            let Some(pinned) = self.image_info(&reference).await? else { continue };
+            let is_same = self.image_info(&spec.image).await?.is_some_and(|named| named.id == pinned.id);
+            return Ok(if is_same { spec.image.clone() } else { reference });
         }
-        let (fixed, named) = (self.image_info(&reference).await?, self.image_info(&spec.image).await?);
-        let is_same = fixed.is_some_and(|fixed| named.is_some_and(|named| named.id == fixed.id));
-        Ok(if is_same { spec.image.clone() } else { reference.into_owned() })
+        Ok(translate::image_reference(spec).into_owned())
     }
 
-    pub(super) async fn pull_image(&self, reference: &str, platform: Option<&str>) -> Result<(), RuntimeError> {
+    pub(super) async fn pull_image(
+        &self,
+        reference: &str,
+        platform: Option<&str>,
+        access: &RegistryAccess,
+    ) -> Result<(), RuntimeError> {
         let _turn = self.shared.pulls.acquire().await.ok();
-        self.pull_to_the_end(reference, platform).await.map_err(|error| match error {
+        let pulled = self.pull_to_the_end(reference, platform, self.login(reference, access).await).await;
+        if pulled.is_ok()
+            && let Ok(Some(image)) = self.image_info(reference).await
+        {
+            self.in_registry().insert(image.id);
+        }
+        pulled.map_err(|error| match error {
             RuntimeError::Refused { cause, .. } | RuntimeError::Conflict { cause, .. } => {
                 RuntimeError::Pull { image: reference.to_owned(), cause: pull_cause(&cause) }
             }
@@ -135,7 +192,12 @@ impl DockerRuntime {
     }
 
     /// Reads the progress stream to its end, because Docker aborts a pull when the client disconnects.
-    async fn pull_to_the_end(&self, reference: &str, platform: Option<&str>) -> Result<(), RuntimeError> {
+    async fn pull_to_the_end(
+        &self,
+        reference: &str,
+        platform: Option<&str>,
+        login: Option<Login>,
+    ) -> Result<(), RuntimeError> {
         let (name, tag) = image::split_reference(reference);
         let options = CreateImageOptions {
             from_image: Some(name.to_owned()),
@@ -145,7 +207,7 @@ impl DockerRuntime {
         };
         let thing = Object::Image(reference);
         let docker = self.call(PULL, thing, self.deadlines().look, |docker| async move { Ok(docker) }).await?;
-        let mut progress = docker.create_image(Some(options), None, None);
+        let mut progress = logged_in(docker, login).create_image(Some(options), None, None);
         let silence = self.deadlines().pull_silence;
         loop {
             match tokio::time::timeout(silence, progress.next()).await {
@@ -160,4 +222,15 @@ impl DockerRuntime {
             }
         }
     }
+}
+
+/// A client whose requests carry the login. bollard's own way encodes some passwords so that the engine drops them.
+fn logged_in(docker: bollard::Docker, login: Option<Login>) -> bollard::Docker {
+    let Some(login) = login else { return docker };
+    docker.with_request_modifier(move |mut request| {
+        if let Ok(value) = login.header().parse() {
+            request.headers_mut().insert("x-registry-auth", value);
+        }
+        request
+    })
 }

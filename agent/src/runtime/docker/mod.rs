@@ -1,10 +1,9 @@
 //! `ContainerRuntime` for the Docker Engine's unix socket, using bollard.
 //!
 //! bollard's timeout covers only response headers, so every call gets our own deadline, which includes the body. Called
-//! by the worker, the prober, log streams, and by ctl for builds.
+//! by the worker, the prober and streams.
 
 mod access;
-mod build;
 mod compose;
 mod containers;
 mod ends;
@@ -21,8 +20,6 @@ mod plain;
 mod process;
 mod volumes;
 
-pub(super) use build::silent;
-
 use super::translate;
 use super::{
     Container, ContainerRuntime, ContainerState, CreateRequest, Created, DataHint, EngineInfo, ExecOutcome, Hint,
@@ -35,7 +32,8 @@ use failure::Object;
 use futures_util::stream::BoxStream;
 use proto::assignment::NodeNetwork;
 use proto::inventory::Inventory;
-use proto::needs::Permission;
+use proto::login::RegistryAccess;
+use proto::needs::{Grants, Permission};
 use proto::revision::Wall;
 use proto::spec::{ContainerSpec, Hook};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,8 +63,6 @@ pub struct Deadlines {
     pub registry: Duration,
     /// Longest time without progress during a pull.
     pub pull_silence: Duration,
-    /// Longest time without output during a build. Steps may compute silently for a long time.
-    pub build_silence: Duration,
 }
 
 impl Default for Deadlines {
@@ -79,7 +75,6 @@ impl Default for Deadlines {
             remove: Duration::from_secs(30),
             registry: Duration::from_secs(4),
             pull_silence: Duration::from_secs(60),
-            build_silence: Duration::from_secs(600),
         }
     }
 }
@@ -96,6 +91,10 @@ struct Shared {
     deadlines: Deadlines,
     /// Privileges that containers on this node may request (`--allow`).
     allowed: BTreeSet<Permission>,
+    /// Those that not even the cluster's admin can grant (`--deny`).
+    denied: BTreeSet<Permission>,
+    /// The digests that are known to be in a registry.
+    in_registry: Mutex<BTreeSet<String>>,
     /// The client, after API version negotiation. Cleared on disconnect, since Docker may come back upgraded.
     client: Mutex<Option<Docker>>,
     pulls: Semaphore,
@@ -128,20 +127,27 @@ impl DockerRuntime {
 
     /// Like `new`, with the privileges that containers may request.
     pub fn allowing(endpoint: &str, allowed: BTreeSet<Permission>) -> DockerRuntime {
-        DockerRuntime::made(endpoint, Deadlines::default(), allowed)
+        DockerRuntime::with_policy(endpoint, allowed, BTreeSet::new())
+    }
+
+    /// Like `allowing`, with the privileges that are forbidden in any case.
+    pub fn with_policy(endpoint: &str, allowed: BTreeSet<Permission>, denied: BTreeSet<Permission>) -> DockerRuntime {
+        DockerRuntime::made(endpoint, Deadlines::default(), [allowed, denied])
     }
 
     /// Like `new`, with custom timeouts.
     pub fn with_deadlines(endpoint: &str, deadlines: Deadlines) -> DockerRuntime {
-        DockerRuntime::made(endpoint, deadlines, BTreeSet::new())
+        DockerRuntime::made(endpoint, deadlines, Default::default())
     }
 
-    fn made(endpoint: &str, deadlines: Deadlines, allowed: BTreeSet<Permission>) -> DockerRuntime {
+    fn made(endpoint: &str, deadlines: Deadlines, [allowed, denied]: [BTreeSet<Permission>; 2]) -> DockerRuntime {
         DockerRuntime {
             shared: Arc::new(Shared {
                 endpoint: endpoint.to_owned(),
                 deadlines,
                 allowed,
+                denied,
+                in_registry: Mutex::default(),
                 client: Mutex::new(None),
                 pulls: Semaphore::new(PULLS),
                 cpus: std::sync::atomic::AtomicU64::new(0),
@@ -159,6 +165,12 @@ impl DockerRuntime {
 
     pub fn endpoint(&self) -> &str {
         &self.shared.endpoint
+    }
+
+    /// What the node allows and can do, with an engine of this API version.
+    fn features_at(&self, api_version: &str) -> BTreeSet<String> {
+        let denials = self.shared.denied.iter().map(|permission| permission.denial());
+        translate::abilities::features(&self.shared.allowed, api_version).into_iter().chain(denials).collect()
     }
 
     fn deadlines(&self) -> &Deadlines {
@@ -265,8 +277,8 @@ impl ContainerRuntime for DockerRuntime {
     async fn image(&self, reference: &str) -> Result<Option<ImageInfo>, RuntimeError> {
         self.image_info(reference).await
     }
-    async fn pull(&self, reference: &str, platform: Option<&str>) -> Result<(), RuntimeError> {
-        self.pull_image(reference, platform).await
+    async fn pull(&self, reference: &str, platform: Option<&str>, access: &RegistryAccess) -> Result<(), RuntimeError> {
+        self.pull_image(reference, platform, access).await
     }
     async fn images(&self) -> Result<BTreeSet<String>, RuntimeError> {
         self.all_images().await
@@ -274,8 +286,17 @@ impl ContainerRuntime for DockerRuntime {
     async fn image_of(&self, container_id: &str) -> Result<Option<ImageInfo>, RuntimeError> {
         self.image_of_container(container_id).await
     }
-    async fn registry_digest(&self, reference: &str) -> Result<String, RuntimeError> {
-        self.digest_in_registry(reference).await
+    async fn registry_digest(&self, reference: &str, access: &RegistryAccess) -> Result<String, RuntimeError> {
+        self.digest_in_registry(reference, access).await
+    }
+    async fn is_in_registry(&self, reference: &str) -> bool {
+        self.confirm_digest(reference).await
+    }
+    fn engine(&self) -> Option<shipping::engine::Engine> {
+        Some(shipping::engine::Engine::at(self.endpoint()))
+    }
+    async fn has_volume(&self, name: &str) -> Result<bool, RuntimeError> {
+        Ok(self.volume(name).await?.is_some())
     }
     async fn name_image(&self, reference: &str, name: &str) -> Result<(), RuntimeError> {
         self.name_if_free(reference, name).await
@@ -283,8 +304,8 @@ impl ContainerRuntime for DockerRuntime {
     async fn remove_image(&self, id: &str) -> Result<(), RuntimeError> {
         self.remove_unused_image(id).await
     }
-    async fn admits(&self, spec: &ContainerSpec) -> Result<(), RuntimeError> {
-        within(containers::CREATE, self.deadlines().look, self.admits_container(spec)).await
+    async fn admits(&self, spec: &ContainerSpec, granted: &Grants) -> Result<(), RuntimeError> {
+        within(containers::CREATE, self.deadlines().look, self.admits_container(spec, granted)).await
     }
     async fn create(&self, request: &CreateRequest) -> Result<Created, RuntimeError> {
         let steps = Box::pin(self.create_container(request));

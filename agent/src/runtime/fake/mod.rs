@@ -16,6 +16,8 @@ use futures_util::stream::{self, BoxStream};
 use proto::assignment::NodeNetwork;
 use proto::id::TaskId;
 use proto::inventory::{Found, Inventory, is_path};
+use proto::login::RegistryAccess;
+use proto::needs::Grants;
 use proto::revision::Wall;
 use proto::spec::ContainerSpec;
 use std::collections::BTreeSet;
@@ -273,11 +275,11 @@ impl ContainerRuntime for FakeRuntime {
         self.call(CallKind::Image, reference, |world| Ok(world.image(reference))).await
     }
 
-    async fn pull(&self, reference: &str, _platform: Option<&str>) -> Result<(), RuntimeError> {
+    async fn pull(&self, reference: &str, _platform: Option<&str>, _: &RegistryAccess) -> Result<(), RuntimeError> {
         self.call(CallKind::Pull, reference, |world| world.pull(reference)).await
     }
 
-    async fn admits(&self, _: &ContainerSpec) -> Result<(), RuntimeError> {
+    async fn admits(&self, _: &ContainerSpec, _: &Grants) -> Result<(), RuntimeError> {
         self.call(CallKind::Admits, "", |_| Ok(())).await
     }
 

@@ -48,6 +48,8 @@ fn request(slot: u8) -> CreateRequest {
             fenced: false,
             depends_on: Default::default(),
             data_checks: Vec::new(),
+            granted: Default::default(),
+            node_name: Default::default(),
         },
         image_id: String::new(),
     }
@@ -111,9 +113,9 @@ async fn names_addresses_images_and_volumes_are_kept_apart() {
 
     fake.remove_image("app");
     assert!(matches!(fake.create(&request(3)).await, Err(RuntimeError::NotFound { .. })));
-    assert!(matches!(fake.pull("app", None).await, Err(RuntimeError::Pull { .. })));
+    assert!(matches!(fake.pull("app", None, &Default::default()).await, Err(RuntimeError::Pull { .. })));
     fake.add_to_registry("app", ImageInfo::default());
-    fake.pull("app", None).await.unwrap();
+    fake.pull("app", None, &Default::default()).await.unwrap();
     let mut with_volume = request(3);
     let mut spec = (*with_volume.assignment.container).clone();
     let source = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };

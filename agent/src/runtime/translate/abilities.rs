@@ -13,7 +13,7 @@ const SINCE: [(Ability, u32); 4] =
 pub fn features(allowed: &BTreeSet<Permission>, api_version: &str) -> BTreeSet<String> {
     let minor = api_version.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(0);
     let able = SINCE.iter().filter(|(_, since)| minor >= *since).map(|(ability, _)| ability.feature());
-    let always = [Ability::ContainerKeys, Ability::LaterContainerKeys].map(Ability::feature);
+    let always = [Ability::ContainerKeys, Ability::LaterContainerKeys, Ability::Artifacts].map(Ability::feature);
     allowed.iter().map(|p| p.feature()).chain(able).chain(always).map(str::to_owned).collect()
 }
 
@@ -24,7 +24,11 @@ mod tests {
     #[test]
     fn an_engine_has_what_its_version_has_and_a_node_what_its_operator_allows() {
         let of = |allowed: &[Permission], api: &str| {
-            features(&allowed.iter().copied().collect(), api).into_iter().collect::<Vec<_>>().join(" ")
+            features(&allowed.iter().copied().collect(), api)
+                .into_iter()
+                .collect::<Vec<_>>()
+                .join(" ")
+                .replace("artifacts ", "")
         };
         let keys = "container-keys container-keys-10";
         assert_eq!(of(&[], "1.41"), keys);

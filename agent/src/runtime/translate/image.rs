@@ -3,7 +3,7 @@
 use super::super::ImageInfo;
 use super::when;
 use bollard::models::{HealthConfig, ImageInspect};
-use proto::image_name::split_tag;
+use proto::image_name::{architecture, split_tag};
 use proto::spec::{ExposedPort, HealthCheck, Probe, Protocol};
 
 const NS_PER_MS: i64 = 1_000_000;
@@ -23,12 +23,20 @@ pub fn split_reference(reference: &str) -> (&str, &str) {
     (name, tag.unwrap_or("latest"))
 }
 
+/// Decodes an answer whose `RootFS` is incomplete.
+pub fn without_layers(mut answer: serde_json::Map<String, serde_json::Value>) -> serde_json::Result<ImageInspect> {
+    answer.remove("RootFS");
+    serde_json::from_value(answer.into())
+}
+
 pub fn info(inspected: ImageInspect) -> ImageInfo {
+    let is_opaque = inspected.root_fs.is_none();
     let config = inspected.config.unwrap_or_default();
     let parts = [inspected.os, inspected.architecture, inspected.variant];
     let platform = parts.into_iter().flatten().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
     ImageInfo {
         platform,
+        is_opaque,
         id: inspected.id.unwrap_or_default(),
         names: inspected.repo_tags.unwrap_or_default(),
         digests: inspected.repo_digests.unwrap_or_default(),
@@ -44,15 +52,6 @@ pub fn is_for(platform: &str, asked: Option<&str>) -> bool {
     let Some(asked) = asked else { return true };
     let same = |a: &str, b: &str| architecture(a) == architecture(b);
     platform.is_empty() || platform.split('/').zip(asked.split('/')).all(|(a, b)| same(a, b))
-}
-
-/// Maps the kernel's architecture names to those that images use.
-fn architecture(name: &str) -> &str {
-    match name {
-        "x86_64" | "x86-64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 /// The image's HEALTHCHECK; `None` when it has none or disables it. A zero takes the engine's default.
@@ -121,6 +120,14 @@ mod tests {
         ] {
             assert_eq!(split_reference(text), expect, "{text}");
         }
+    }
+
+    #[test]
+    fn an_image_without_layers_is_still_an_image() {
+        let answer = r#"{"Id":"sha256:a","RepoTags":["app:1"],"Config":null,"Os":"","RootFS":{}}"#;
+        assert!(serde_json::from_str::<ImageInspect>(answer).is_err(), "bollard needs no help any more");
+        let image = info(without_layers(serde_json::from_str(answer).unwrap()).unwrap());
+        assert_eq!((image.id.as_str(), image.is_opaque), ("sha256:a", true));
     }
 
     fn config(text: &str) -> HealthConfig {

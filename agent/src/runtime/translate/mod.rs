@@ -21,9 +21,11 @@ use bollard::models::{
     RestartPolicyNameEnum,
 };
 use proto::assignment::{Assignment, NodeNetwork};
+use proto::id::ProjectName;
 use proto::image_name::repository;
 use proto::label;
 use proto::spec::{ContainerSpec, Hook, HostEntry, Logging, Namespace};
+use proto::template::TemplateValues;
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -67,6 +69,17 @@ pub fn image_reference(spec: &ContainerSpec) -> Cow<'_, str> {
     }
 }
 
+/// The references under which an engine may have the image, best first.
+pub fn image_references(project: &ProjectName, spec: &ContainerSpec) -> Vec<String> {
+    let pinned = image_reference(spec).into_owned();
+    match (spec.image_id.is_empty(), spec.image_digest.is_empty()) {
+        (false, _) => vec![proto::artifact::local_name(project, &spec.image_id), pinned],
+        // The containerd store finds an image whose tag has moved only by its id, which is its digest.
+        (true, false) => vec![pinned, spec.image_digest.clone()],
+        (true, true) => vec![pinned],
+    }
+}
+
 /// The body of Docker's create request. Grants only the host access that the node allows, and leaves restarts to us.
 ///
 /// # Errors
@@ -74,9 +87,12 @@ pub fn image_reference(spec: &ContainerSpec) -> Cow<'_, str> {
 pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCreateBody, RuntimeError> {
     let assignment = &request.assignment;
     let spec = &*assignment.container;
-    if let Some(lack) = proto::needs::lack(spec, &assignment.volumes, &facts.features, &[&facts.engine_socket]) {
+    if let Some(lack) =
+        proto::needs::lack(spec, &assignment.volumes, &facts.features, &assignment.granted, &[&facts.engine_socket])
+    {
         return Err(RuntimeError::Lacking { lack });
     }
+    let values = template_values(request);
     let entrypoint = match needs_image_entrypoint(spec) {
         // To Docker, `[""]` means no entrypoint and no fallback to the image's command.
         true => Some(facts.image_entrypoint.clone().unwrap_or_else(|| vec![String::new()])),
@@ -86,13 +102,14 @@ pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCr
         image: Some(image_reference(spec).into_owned()),
         entrypoint,
         cmd: spec.command.clone(),
-        env: Some(environment(spec)),
+        env: Some(environment(spec, &values)),
         labels: Some(labels(request)),
         hostname: match spec.isolation.borrows_network() {
             true => spec.hostname.clone(),
             false => Some(hostname(assignment)),
         }
-        .filter(|_| spec.isolation.uts != Namespace::Host),
+        .filter(|_| spec.isolation.uts != Namespace::Host)
+        .map(|name| values.expand(&name).into_owned()),
         domainname: spec.naming.domain.clone(),
         tty: spec.tty.then_some(true),
         open_stdin: spec.stdin_open.then_some(true),
@@ -131,9 +148,20 @@ pub fn hook(hook: &Hook) -> ExecConfig {
 }
 
 /// The `Env` list. An entry without `=` unsets a variable that the image defines.
-fn environment(spec: &ContainerSpec) -> Vec<String> {
-    let set = spec.environment.iter().map(|(name, value)| format!("{name}={value}"));
+fn environment(spec: &ContainerSpec, values: &TemplateValues) -> Vec<String> {
+    let set = spec.environment.iter().map(|(name, value)| format!("{name}={}", values.expand(value)));
     set.chain(spec.unset_environment.iter().cloned()).collect()
+}
+
+fn template_values(request: &CreateRequest) -> TemplateValues {
+    let Assignment { service, task, slot, node_name, .. } = &request.assignment;
+    TemplateValues {
+        node_id: request.identity.node.to_string(),
+        node_name: node_name.clone(),
+        service: format!("{}_{}", service.project, service.service),
+        task_id: task.to_string(),
+        slot: slot.0,
+    }
 }
 
 fn labels(request: &CreateRequest) -> HashMap<String, String> {

@@ -19,7 +19,7 @@ use super::{CREATE, RESOLV_CONF, clamped};
 pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), RuntimeError> {
     let (mut binds, mut mounts) = (Vec::new(), Vec::new());
     let written = &request.assignment.container.mounts;
-    for mount in written {
+    for mount in written.iter().filter(|mount| !matches!(mount.source, MountSource::Upload(_))) {
         match short_form(mount, &request.assignment)? {
             Some(bind) => binds.push(bind),
             None => mounts.push(docker_mount(mount, request)?),
@@ -34,9 +34,11 @@ pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), R
         ..DockerMount::default()
     }));
     for (target, path) in files(request)? {
-        match label_for_containers(&target, &path) {
+        // Only an upload can be writable.
+        let read_only = written.iter().find(|mount| mount.target == target).is_none_or(|mount| mount.read_only);
+        match label_for_containers(&target, &path, read_only) {
             Some(bind) => binds.push(bind),
-            None => mounts.push(bind_mount(path, None, plain(&target, true))?),
+            None => mounts.push(bind_mount(path, None, plain(&target, read_only))?),
         }
     }
     Ok((binds, mounts))
@@ -67,9 +69,9 @@ fn short_form(mount: &Mount, assignment: &Assignment) -> Result<Option<String>, 
 }
 
 /// A `Binds` string that relabels an agent-written file, which containers could not read under SELinux otherwise.
-fn label_for_containers(target: &str, path: &str) -> Option<String> {
+fn label_for_containers(target: &str, path: &str, read_only: bool) -> Option<String> {
     let can_say = !path.contains(':') && !target.contains(':');
-    can_say.then(|| format!("{path}:{target}:ro,{}", Relabel::Shared.as_str()))
+    can_say.then(|| format!("{path}:{target}:{},{}", if read_only { "ro" } else { "rw" }, Relabel::Shared.as_str()))
 }
 
 fn plain(target: &str, read_only: bool) -> DockerMount {
@@ -100,6 +102,7 @@ fn docker_mount(mount: &Mount, request: &CreateRequest) -> Result<DockerMount, R
             let source = Some(reference.clone());
             DockerMount { typ: Some(MountType::IMAGE), source, image_options: options, ..plain }
         }
+        MountSource::Upload(upload) => return Err(not_here(&upload.name, &mount.target)),
         MountSource::Tmpfs { size_bytes, mode } => {
             let options = MountTmpfsOptions {
                 size_bytes: size_bytes.map(clamped),
@@ -127,12 +130,24 @@ fn volume_of<'a>(assignment: &'a Assignment, name: &str) -> Result<&'a VolumeSpe
     })
 }
 
-/// Configs, secrets and resolv.conf, as (container path, host path). A user's mount on `/etc/resolv.conf` wins.
+fn not_here(name: &str, target: &str) -> RuntimeError {
+    RuntimeError::Refused {
+        call: CREATE,
+        cause: format!("the content of `{name}` for {target} is not on this node yet"),
+    }
+}
+
+/// Configs, secrets, uploads and resolv.conf, as (container path, host path). A user's mount on `/etc/resolv.conf` wins.
 fn files(request: &CreateRequest) -> Result<Vec<(String, String)>, RuntimeError> {
     let spec = &*request.assignment.container;
-    if let Some(file) = spec.files.iter().find(|f| !request.files.contains_key(&f.target)) {
-        let cause = format!("the content of `{}` for {} is not on this node yet", file.name, file.target);
-        return Err(RuntimeError::Refused { call: CREATE, cause });
+    let uploads = spec.mounts.iter().filter(|mount| matches!(mount.source, MountSource::Upload(_)));
+    let mut wanted = spec
+        .files
+        .iter()
+        .map(|f| (&f.name, &f.target))
+        .chain(spec.uploads().map(|u| &u.name).zip(uploads.map(|m| &m.target)));
+    if let Some((name, target)) = wanted.find(|(_, target)| !request.files.contains_key(*target)) {
+        return Err(not_here(name, target));
     }
     let taken = request.files.contains_key(RESOLV_CONF) || spec.mounts.iter().any(|m| m.target == RESOLV_CONF);
     let resolver = (!taken).then_some((RESOLV_CONF, &request.resolv_conf));

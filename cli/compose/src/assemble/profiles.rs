@@ -22,8 +22,10 @@ pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSe
     let (mut left_out, before) = (Vec::new(), entries.len());
     entries.retain_mut(|entry| {
         let profiles = taken(cx, entry);
-        known.extend(profiles.iter().cloned());
-        let wanted = profiles.is_empty() || active.contains("*") || profiles.iter().any(|p| active.contains(p));
+        known.extend(profiles.iter().filter(|profile| !profile.is_empty()).cloned());
+        // The empty name is the profile that is active while none is chosen.
+        let is_default = profiles.is_empty() || active.is_empty() && profiles.iter().any(String::is_empty);
+        let wanted = is_default || active.contains("*") || profiles.iter().any(|p| active.contains(p));
         if !wanted {
             left_out.push((entry.key.clone(), entry.at, profiles.clone()));
             cx.left_out.insert(entry.key.clone(), profiles);
@@ -55,7 +57,7 @@ fn taken(cx: &mut Context<'_>, entry: &mut Entry) -> Vec<String> {
         return Vec::new();
     }
     let items = cx.text_list(&Field { path: path.clone(), at: written.at, node: &written.value }).unwrap_or_default();
-    for (name, at) in items.iter().filter(|(name, _)| !is_name(name)) {
+    for (name, at) in items.iter().filter(|(name, _)| !name.is_empty() && !is_name(name)) {
         let message = format!("`{path}`: `{}` is not the name of a profile", shorten(name));
         cx.problem(*at, message, "use letters, digits, `_`, `.` and `-`, a letter or digit first");
     }

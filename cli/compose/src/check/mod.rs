@@ -14,7 +14,7 @@ use super::assemble::Assembled;
 use super::lower::{self, Lowered};
 use super::problem::{Notice, Position, Problem};
 use super::tree::{Mark, Node};
-use super::{LoadOptions, Sources, assemble};
+use super::{LoadOptions, Loaded, Sources, Spans, assemble};
 use crate::context::Context;
 use key_places::KeyPlaces;
 
@@ -68,6 +68,8 @@ pub struct CheckReport {
     pub keys: Vec<KeyReport>,
     /// Notices that belong to no single key.
     pub remarks: Vec<Notice>,
+    /// The project, if it can be applied. It has no notices and no positions.
+    pub loaded: Option<Loaded>,
     /// The parsed manifest. Freeing a huge one takes as long as checking it, so the caller may leave that to exit.
     pub judged: Rest,
 }
@@ -102,13 +104,25 @@ pub fn check(options: &LoadOptions, sources: &dyn Sources) -> CheckReport {
     let mut cx = Context::new(sources);
     cx.check_all_keys();
     let assembled = assemble::assemble(options, &mut cx);
-    let lowered = assembled.as_ref().and_then(|a| lower::lower(&a.root, &mut cx, a.name.as_ref()));
+    let mut lowered = assembled.as_ref().and_then(|a| lower::lower(&a.root, &mut cx, a.name.as_ref()));
     if cx.has_left_out() {
         return wrong_all_over(cx, assembled, lowered);
     }
     let files = FileIndex::of(cx.names());
     let (record, replaced) = (cx.take_record(), std::mem::take(&mut cx.replaced));
+    let dir = cx.dir(Mark::default()).to_owned();
+    let (relative_paths, external) = (std::mem::take(&mut cx.relative_paths), std::mem::take(&mut cx.external));
     let (problems, notices) = cx.finish();
+    let loaded = lowered.take_if(|_| problems.is_empty()).map(|(spec, blobs, builds)| Loaded {
+        spec,
+        blobs,
+        builds,
+        dir,
+        relative_paths,
+        external,
+        notices: Vec::new(),
+        spans: Spans::default(),
+    });
     let key_places = key_places(&files, &problems, &notices, &record, assembled.as_ref());
     let mut bench = Bench::new(files, record, key_places);
     for (path, at, by) in replaced {
@@ -117,7 +131,7 @@ pub fn check(options: &LoadOptions, sources: &dyn Sources) -> CheckReport {
     problems.into_iter().for_each(|problem| bench.problem(problem));
     let remarks = notices.into_iter().filter_map(|notice| bench.notice(notice)).collect();
     let (project, judged) = Rest::of(assembled, lowered);
-    CheckReport { project, keys: bench.rows(), remarks, judged }
+    CheckReport { project, keys: bench.rows(), remarks, loaded, judged }
 }
 
 /// The report once the error limit is exceeded: just the errors, since per-key verdicts would be unreliable.
@@ -130,7 +144,7 @@ fn wrong_all_over(cx: Context<'_>, assembled: Option<Assembled>, lowered: Option
         said: vec![KeyVerdict { text: p.message, hint: p.hint }],
     });
     let (project, judged) = Rest::of(assembled, lowered);
-    CheckReport { project, keys: keys.collect(), remarks, judged }
+    CheckReport { project, keys: keys.collect(), remarks, loaded: None, judged }
 }
 
 /// Finds the key paths at the positions of all errors and notices.

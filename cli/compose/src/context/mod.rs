@@ -16,6 +16,7 @@ use crate::Sources;
 use crate::problem::{Notice, Notices, PROBLEMS_KEPT, PROBLEMS_KEPT_BY_CHECK, Problem};
 use crate::suggest::nearest;
 use crate::tree::{Fault, Mark};
+use proto_model::spec::BlobKind;
 
 /// A file's interpolation variables: `.env` or an include's `env_file`, overridden by the process environment.
 pub type Environment = Arc<BTreeMap<String, String>>;
@@ -46,6 +47,10 @@ pub struct Context<'a> {
     pub(crate) record: Rc<Record>,
     /// Keys overridden by a later file: path, position, and position of the override.
     pub replaced: Vec<(String, Mark, Mark)>,
+    /// The sources of bind mounts that are written relative to the project, made absolute.
+    pub relative_paths: BTreeSet<String>,
+    /// The cluster's name of each `external` config and secret that a service uses.
+    pub external: BTreeMap<(BlobKind, String), String>,
 }
 
 /// Sort rank for messages about other files, such as env files: after all manifest files.
@@ -66,6 +71,8 @@ impl<'a> Context<'a> {
             notices: Notices::default(),
             record: Rc::default(),
             replaced: Vec::new(),
+            relative_paths: BTreeSet::new(),
+            external: BTreeMap::new(),
         }
     }
 

@@ -272,7 +272,7 @@ impl Context<'_> {
                         "`{}` is not read by a shell: `{character}` is passed on as it is; for a shell write [\"sh\", \"-c\", \"...\"]",
                         field.path
                     );
-                    self.remark(field.node.at, message);
+                    self.notice(field.at, message);
                 }
                 Some(split.words)
             }

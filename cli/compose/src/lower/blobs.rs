@@ -22,35 +22,38 @@ pub fn declared(cx: &mut Context<'_>, section: Option<&Field<'_>>, kind: BlobKin
     let Some(entries) = section.and_then(|field| cx.map(field)) else { return origins };
     for (name, field) in entries.all() {
         check_key(cx, kind_word(kind), name, field.at);
-        if let Some(origin) = origin(cx, &field, kind) {
+        if let Some(origin) = origin(cx, name, &field, kind) {
             origins.insert((kind, name.to_owned()), origin);
         }
     }
     origins
 }
 
-fn origin(cx: &mut Context<'_>, field: &Field<'_>, kind: BlobKind) -> Option<(ContentSource, Mark)> {
+fn origin(cx: &mut Context<'_>, key: &str, field: &Field<'_>, kind: BlobKind) -> Option<(ContentSource, Mark)> {
     let (wanted, not_yet) = match kind {
-        BlobKind::Config => ("`file`, `content` or `environment`", keys::CONFIG),
-        BlobKind::Secret => ("`file` or `environment`", keys::SECRET),
+        BlobKind::Config => ("`file`, `content`, `environment` or `external`", keys::CONFIG),
+        BlobKind::Secret => ("`file`, `environment` or `external`", keys::SECRET),
     };
     if field.node.value == Value::Null {
         cx.problem(field.at, format!("`{}` has no content", field.path), &format!("write {wanted}"));
         return None;
     }
     let mut keys = cx.map(field)?;
-    for (key, why) in [("name", "its key is used as the name"), ("labels", "these labels are not stored")] {
-        if let Some(f) = keys.take(key) {
-            cx.notice(f.at, format!("`{}` has no effect: {why}", f.path));
-        }
-    }
+    let name = keys.take("name");
     let (mut found, mut is_said) = (Vec::new(), false);
     if let Some(f) = keys.take("external")
-        && (matches!(f.node.value, Value::Map(_)) || cx.boolean(&f) == Some(true))
+        && let (true, old_name) = super::volume_specs::external(cx, &f)
     {
         is_said = true;
-        let message = format!("`{}`: external configs and secrets are not supported", f.path);
-        cx.problem(f.at, message, &format!("write {wanted} instead"));
+        let name = name.as_ref().and_then(|name| cx.filled_text(name)).map(str::to_owned).or(old_name);
+        found.push((ContentSource::External(name.unwrap_or_else(|| key.to_owned())), f.at));
+    }
+    let unused = [
+        (name.filter(|_| !is_said), "its key is used as the name"),
+        (keys.take("labels"), "these labels are not stored"),
+    ];
+    for (f, why) in unused.into_iter().filter_map(|(f, why)| Some((f?, why))) {
+        cx.notice(f.at, format!("`{}` has no effect: {why}", f.path));
     }
     is_said |= kind == BlobKind::Secret && keys.has("content");
     // A null value counts as an absent key.
@@ -199,6 +202,10 @@ pub fn contents(cx: &mut Context<'_>, services: &[Service], origins: &Origins) -
     let mut blobs = Vec::new();
     for (kind, name) in used {
         let Some((origin, at)) = origins.get(&(kind, name.clone())) else { continue };
+        if let ContentSource::External(stored) = origin {
+            cx.external.insert((kind, name), stored.clone());
+            continue;
+        }
         let Some(content) = content(cx, kind, &name, origin, *at) else { continue };
         if content.len() > BLOB_MAX_BYTES {
             too_large(cx, kind, &name, *at, format!("has {} bytes", content.len()));
@@ -253,6 +260,11 @@ pub fn content(
     let word = kind_word(kind);
     match origin {
         ContentSource::Content(text) => Some(Zeroizing::new(text.as_bytes().to_vec())),
+        ContentSource::External(_) => {
+            let message = format!("the {word} `{name}` is external, and a build cannot read it from the cluster");
+            cx.problem(at, message, "give the build a secret with `file` or `environment`");
+            None
+        }
         ContentSource::Variable(variable) => {
             let value = cx.variable(at, variable).map(|v| Zeroizing::new(v.into_bytes()));
             if value.is_none() {

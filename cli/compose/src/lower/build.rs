@@ -50,7 +50,7 @@ pub fn build(cx: &mut Context<'_>, field: &Field<'_>, tag: &str, declared: &Decl
     cache(cx, &mut keys, &mut build);
     for key in ["provenance", "sbom"] {
         if let Some(field) = keys.take(key) {
-            let text = format!("`{}` has no effect: the image stays on this machine, without attestations", field.path);
+            let text = format!("`{}` has no effect: images are built without attestations", field.path);
             cx.notice(field.at, text);
         }
     }
@@ -94,12 +94,15 @@ fn args(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, String>
     args
 }
 
-/// The build platform. With several, as for a multi-arch image, returns `None`: only the local one is needed.
+/// The build platform. With several, as for a multi-arch image, returns `None`: the nodes decide.
 fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     let items = cx.list(field)?;
     let platforms: Vec<String> = items.iter().filter_map(|item| images::platform(cx, item)).collect();
     if platforms.len() > 1 {
-        let text = format!("`{}`: only the platform of this machine is built, or the service's `platform`", field.path);
+        let text = format!(
+            "`{}`: only the platforms of the cluster's nodes are built, or the service's `platform`",
+            field.path
+        );
         cx.notice(field.at, text);
         return None;
     }
@@ -251,7 +254,10 @@ fn cache(cx: &mut Context<'_>, keys: &mut Fields<'_>, build: &mut BuildSpec) {
             } else {
                 cx.notice(
                     at,
-                    format!("`{}`: the cache stays on this machine; only `type=inline` is written", field.path),
+                    format!(
+                        "`{}`: the cache stays in the engine that builds; only `type=inline` is written",
+                        field.path
+                    ),
                 );
             }
         }

@@ -39,6 +39,7 @@ pub fn environment(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> (BTreeMap<Str
 
 fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
     let mut variables = Written::new();
+    say_kept_as_text(cx, field);
     for (name, value, at) in cx.pairs(field) {
         if !proto_model::syntax::is_variable(&name) {
             cx.problem(at, format!("`{}`: `{}` is not the name of a variable", field.path, shorten(&name)), "");
@@ -55,6 +56,28 @@ fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
         variables.insert(name, value);
     }
     variables
+}
+
+/// Compose reads an unquoted value as a number or boolean, and prints that: `1.10` becomes `1.1`. We keep what is written.
+fn say_kept_as_text(cx: &mut Context<'_>, field: &Field<'_>) {
+    let Value::Map(entries) = &field.node.value else { return };
+    for entry in entries {
+        let Value::Scalar(scalar) = &entry.value.value else { continue };
+        let text = scalar.text.as_str();
+        let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+        let is_rewritten = matches!(text, "True" | "TRUE" | "False" | "FALSE")
+            || text.strip_prefix('0').is_some_and(is_digits)
+            || text
+                .split_once('.')
+                .is_some_and(|(whole, part)| is_digits(whole) && is_digits(part) && part.ends_with('0'));
+        if scalar.plain && !scalar.substituted && is_rewritten {
+            let name = shorten(&entry.key);
+            cx.remark(
+                entry.at,
+                format!("`{name}` is passed as it is written; Compose rewrites it unless it is in quotes"),
+            );
+        }
+    }
 }
 
 /// The labels of a service: label files in order, then `labels`.

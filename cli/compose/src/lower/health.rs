@@ -35,11 +35,9 @@ fn compose_check(cx: &mut Context<'_>, field: &Field<'_>) -> Option<HealthSpec> 
     }
     let Some(test) = test else {
         if changed.is_some() {
-            let message = format!(
-                "`{}` without `test` would change the image's own check, which is not supported yet",
-                field.path
-            );
-            cx.problem(field.at, message, "write `test`");
+            let message =
+                format!("`{}` has no effect without `test`: the image's own check keeps its own times", field.path);
+            cx.notice(field.at, message);
         }
         return None;
     };
@@ -64,6 +62,15 @@ fn argv(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Option<Vec<String>>> 
         Some("NONE") if items.len() == 1 => Some(None),
         Some("CMD") if items.len() > 1 => Some(Some(items[1..].to_vec())),
         Some("CMD-SHELL") if items.len() == 2 => Some(Some(shell(&items[1]))),
+        Some("CMD-SHELL") if items.len() > 2 => {
+            let message = format!(
+                "`{}`: the shell runs only `{}`; the items after it are its $0, $1, ...",
+                field.path,
+                shorten(&items[1])
+            );
+            cx.notice(field.at, message);
+            Some(Some([shell(&items[1]), items[2..].to_vec()].concat()))
+        }
         Some("NONE" | "CMD" | "CMD-SHELL") => {
             cx.problem(field.node.at, format!("`{}` has the wrong number of items", field.path), FORMS);
             None

@@ -91,6 +91,7 @@ fn lower_sections(
     let declared = Declared {
         project,
         services: names_in(sections.services.as_ref()),
+        containers: container_names(sections.services.as_ref()),
         volumes: names_in(sections.volumes.as_ref()),
         networks: names_in(sections.networks.as_ref()),
         blobs: BTreeMap::from([
@@ -111,6 +112,7 @@ fn lower_sections(
     };
     proxy_labels::add_routes(cx, &mut services, sections.services.as_ref());
     volumes_from::apply(cx, &mut services);
+    volumes_from::wait_for_links(&mut services);
     pre_start::add(cx, &mut services);
     across::check(cx, &mut services);
     networks::check_links(cx, &services);
@@ -120,7 +122,11 @@ fn lower_sections(
     let services: BTreeMap<_, _> = services.into_iter().map(|s| (s.name, s.spec)).collect();
     let used = services.values().flat_map(|s| s.networks.iter().cloned());
     let networks = declared.networks.iter().map(|name| (*name).to_owned()).chain(used).collect();
-    Some((ProjectSpec { name: project?.clone(), services, volumes, networks }, blobs, builds))
+    Some((
+        ProjectSpec { name: project?.clone(), services, volumes, networks, directories: BTreeMap::new() },
+        blobs,
+        builds,
+    ))
 }
 
 fn all_services(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> Vec<Service> {
@@ -148,6 +154,15 @@ fn names_in<'a>(field: Option<&Field<'a>>) -> BTreeSet<&'a str> {
         Some(Value::Map(entries)) => entries.iter().map(|e| e.key.as_str()).collect(),
         _ => BTreeSet::new(),
     }
+}
+
+fn container_names<'a>(services: Option<&Field<'a>>) -> BTreeMap<&'a str, &'a str> {
+    let Some(Value::Map(entries)) = services.map(|field| &field.node.value) else { return BTreeMap::new() };
+    let named = entries.iter().filter_map(|service| match &service.value.get("container_name")?.value.value {
+        Value::Scalar(name) => Some((name.text.as_str(), service.key.as_str())),
+        _ => None,
+    });
+    named.collect()
 }
 
 /// Rejects any key in a top-level `x-wherry`: none is defined yet, and our own extension must not be ignored.

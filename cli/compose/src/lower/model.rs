@@ -15,6 +15,8 @@ pub struct Declared<'a> {
     pub project: Option<&'a ProjectName>,
     /// All names under `services:`, including invalid services.
     pub services: BTreeSet<&'a str>,
+    /// The service that has each `container_name`.
+    pub containers: BTreeMap<&'a str, &'a str>,
     pub volumes: BTreeSet<&'a str>,
     pub networks: BTreeSet<&'a str>,
     /// Names under `configs:` and `secrets:`.
@@ -34,6 +36,8 @@ pub enum ContentSource {
     File(String),
     Content(Zeroizing<String>),
     Variable(String),
+    /// The name under which `ctl secret create` has stored it.
+    External(String),
 }
 
 /// A service with what the checks between services need to know.
@@ -50,6 +54,8 @@ pub struct Service {
     pub container_name_at: Option<Mark>,
     /// Resolved once all services are converted.
     pub volumes_from: Vec<VolumesFrom>,
+    /// The services in its `links`, which it waits for.
+    pub linked: Vec<(ServiceName, Mark)>,
     /// Init containers, turned into services once all services are converted.
     pub pre_start: Vec<Step>,
     /// Static IP addresses that the manifest requests.

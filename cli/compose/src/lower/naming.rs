@@ -156,7 +156,12 @@ pub fn logging(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Logging {
 }
 
 /// Parses `links` (`SERVICE` or `SERVICE:ALIAS`) into DNS aliases that only this service sees.
-pub fn links(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_>) -> BTreeMap<String, ServiceName> {
+pub fn links(
+    cx: &mut Context<'_>,
+    keys: &mut Fields<'_>,
+    declared: &Declared<'_>,
+    linked: &mut Vec<(ServiceName, Mark)>,
+) -> BTreeMap<String, ServiceName> {
     let mut links = BTreeMap::new();
     let Some(field) = keys.take("links") else { return links };
     for (text, at) in cx.text_list(&field).unwrap_or_default() {
@@ -166,8 +171,11 @@ pub fn links(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
         } else if !declared.services.contains(service) {
             let service = shorten(service);
             cx.notice(at, format!("`{}` has no effect: there is no service `{service}`", field.path));
-        } else if let Some(service) = service.parse::<ServiceName>().ok().filter(|s| *s.in_dns() != *name) {
-            links.insert(name.to_ascii_lowercase(), service);
+        } else if let Ok(service) = service.parse::<ServiceName>() {
+            linked.push((service.clone(), at));
+            if *service.in_dns() != *name {
+                links.insert(name.to_ascii_lowercase(), service);
+            }
         }
     }
     links

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use proto_model::id::ServiceName;
 use proto_model::spec::{Dependency, DependencyCondition, UpdateOrder};
 
-use super::super::tree::shorten;
+use super::super::tree::{Mark, shorten};
 use super::model::{Declared, Service};
 use crate::context::{Context, Field, Fields};
 
 pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_>, service: &mut Service) {
-    let Some(field) = keys.take("network_mode") else { return };
+    let Some(field) = keys.take("network_mode") else { return of_builtin_network(cx, service) };
     if keys.has("networks") {
         cx.problem(field.at, format!("`{}` and `networks` exclude each other", field.path), "keep one of them");
     }
@@ -29,12 +29,16 @@ pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
                 format!("`{}: {text}` has no effect: the service is on the project's default network", field.path),
             );
         }
-        ("host", _) => of_host(cx, &field, service),
+        ("host", _) => of_host(cx, field.at, service),
         (_, Some(("service", owner))) => of_service(cx, keys, &field, owner, declared, service),
+        (_, Some(("container", name))) if let Some(owner) = declared.containers.get(name) => {
+            cx.notice(field.at, format!("`{}` means `service:{owner}`", field.path));
+            of_service(cx, keys, &field, owner, declared, service);
+        }
         (_, Some(("container", _))) => {
             cx.problem(
                 field.node.at,
-                unsupported("containers are replaced, and may be on other nodes"),
+                unsupported("no service of this project has that `container_name`"),
                 "write `service:NAME`",
             );
         }
@@ -42,20 +46,33 @@ pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
     }
 }
 
-fn of_host(cx: &mut Context<'_>, field: &Field<'_>, service: &mut Service) {
+/// Swarm has no `network_mode`: a stack joins Docker's networks `host` and `none` as external ones.
+fn of_builtin_network(cx: &mut Context<'_>, service: &mut Service) {
+    let Some(connectivity) = &mut service.spec.connectivity else { return };
+    let mut names = connectivity.networks.values().filter_map(|on| on.name.clone());
+    let Some(builtin) = names.find(|name| name == "host" || name == "none") else { return };
+    if service.spec.networks.len() > 1 || builtin == "none" && !service.ports.is_empty() {
+        let message =
+            format!("`{}` is on the network `{builtin}`, which excludes other networks and ports", service.name);
+        return cx.problem(service.at, message, "keep one of them");
+    }
+    connectivity.networks.clear();
+    service.spec.aliases.clear();
+    service.spec.networks = ["default".to_owned()].into();
+    match builtin.as_str() {
+        "host" => of_host(cx, service.at, service),
+        _ => Arc::make_mut(&mut service.spec.container).isolation.no_network = true,
+    }
+}
+
+fn of_host(cx: &mut Context<'_>, at: Mark, service: &mut Service) {
     if !service.ports.is_empty() {
-        cx.notice(
-            field.at,
-            format!("`ports` has no effect beside `{}: host`: the program binds the host's ports itself", field.path),
-        );
+        cx.notice(at, "`ports` has no effect on the host's network: the program binds the host's ports itself");
         service.ports.clear();
         service.spec.ports.clear();
     }
     if service.spec.replicas > 1 && service.spec.placement.max_per_node != 1 {
-        cx.notice(
-            field.at,
-            "replicas on one node share the host's ports; if they listen, write `max_replicas_per_node: 1`",
-        );
+        cx.notice(at, "replicas on one node share the host's ports; if they listen, write `max_replicas_per_node: 1`");
     }
     Arc::make_mut(&mut service.spec.container).isolation.host_network = true;
     stop_first(service);

@@ -76,8 +76,7 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Ne
     });
     let name = name.or_else(|| external.then(|| key.to_owned()));
     if let Some(builtin @ ("host" | "none")) = name.as_deref() {
-        let message = format!("`{}` names Docker's built-in network `{builtin}`", field.path);
-        cx.problem(field.at, message, &format!("write `network_mode: {builtin}` in its services instead"));
+        cx.notice(field.at, format!("`{}` means `network_mode: {builtin}` for its services", field.path));
     }
     if let Some(driver) = keys.take("driver")
         && let Some(text) = cx.text(&driver)
@@ -122,9 +121,8 @@ fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
                 }
                 Ok(net) => {
                     first = Some(net);
-                    let limits =
-                        "it must be within the cluster's service range, and containers send from other addresses";
-                    cx.notice(subnet.at, format!("`{path}` holds the addresses of services: {limits}"));
+                    let limits = "containers send from addresses of the cluster's own range";
+                    cx.notice(subnet.at, format!("`{path}` holds only the services' `ipv4_address`: {limits}"));
                 }
                 Err(_) => cx.mismatch(&subnet, "a subnet such as 10.211.5.0/24"),
             }

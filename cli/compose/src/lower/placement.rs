@@ -55,8 +55,7 @@ fn constraint(cx: &mut Context<'_>, item: &Field<'_>, text: &str) -> Option<Cons
         return None;
     }
     if attribute == "node.role" {
-        role(cx, item, equal, value);
-        return None;
+        return role(cx, item, equal, value);
     }
     is_attribute(cx, &item.path, item.node.at, attribute).then(|| Constraint {
         attribute: attribute.to_owned(),
@@ -65,23 +64,25 @@ fn constraint(cx: &mut Context<'_>, item: &Field<'_>, text: &str) -> Option<Cons
     })
 }
 
-/// Handles Swarm's `node.role` constraint. Every node counts as a worker, because servers run no tasks.
-fn role(cx: &mut Context<'_>, item: &Field<'_>, equal: bool, value: &str) {
-    match (value, equal) {
+/// Swarm's `node.role`. A manager is a node on a server's host. Every node counts as a worker, so that a stack also runs
+/// on a cluster in which all hosts are servers.
+fn role(cx: &mut Context<'_>, item: &Field<'_>, equal: bool, value: &str) -> Option<Constraint> {
+    match (value.to_ascii_lowercase().as_str(), equal) {
         ("worker", true) | ("manager", false) => {
-            cx.notice(item.at, format!("`{}` has no effect: every node is a worker, servers run no tasks", item.path));
+            cx.notice(
+                item.at,
+                format!("`{}` has no effect: every node is a worker, also on a server's host", item.path),
+            );
+            None
         }
         ("worker", false) | ("manager", true) => {
-            let message = format!("`{}`: no node is a manager: servers run no tasks", item.path);
-            cx.problem(
-                item.node.at,
-                message,
-                "label the nodes that are meant (`ctl node label`), and write node.labels.KEY==VALUE",
-            );
+            cx.notice(item.at, format!("`{}` means the nodes on a server's host", item.path));
+            Some(Constraint { attribute: "node.role".to_owned(), equal: true, value: "manager".to_owned() })
         }
         _ => {
             let message = format!("`{}`: there is no role `{}`", item.path, shorten(value));
-            cx.problem(item.node.at, message, "remove it: every node runs tasks");
+            cx.problem(item.node.at, message, "write manager or worker");
+            None
         }
     }
 }

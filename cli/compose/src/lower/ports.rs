@@ -26,9 +26,11 @@ struct Text {
 /// A service's published ports, with their source positions.
 pub fn ports(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Vec<(PortSpec, Mark)> {
     let Some(field) = service.take("ports") else { return Vec::new() };
-    let mut ports = Vec::new();
+    let (mut ports, mut seen) = (Vec::new(), std::collections::BTreeSet::new());
     for item in cx.list(&field).unwrap_or_default() {
-        ports.extend(self::item(cx, &item).unwrap_or_default().into_iter().map(|port| (port, item.at)));
+        // As in Compose, equal items are one. Two that ask for any free port are two.
+        let all = self::item(cx, &item).unwrap_or_default().into_iter();
+        ports.extend(all.filter(|port| port.published == 0 || seen.insert(port.clone())).map(|port| (port, item.at)));
         if ports.len() > PORTS_PER_SERVICE_MAX {
             cx.problem(
                 item.at,

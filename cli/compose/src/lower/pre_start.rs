@@ -57,6 +57,7 @@ pub fn add(cx: &mut Context<'_>, services: &mut Vec<Service>) {
                 restart_at: Some(step.at),
                 container_name_at: None,
                 volumes_from: Vec::new(),
+                linked: Vec::new(),
                 pre_start: Vec::new(),
                 addresses: Vec::new(),
             });

@@ -8,9 +8,9 @@ use proto_model::id::ServiceName;
 use proto_model::limits::{DRAIN_DEFAULT_MS, STOP_GRACE_DEFAULT_MS};
 use proto_model::spec::{Connectivity, ContainerSpec, ServiceSpec};
 use proto_model::syntax::is_signal;
+use proto_model::template::is_host_name;
 
 use super::super::tree::{Mark, Node, Value};
-use super::super::words::is_host_name;
 use super::model::Service;
 use super::{
     Declared, blobs, build, depends, deploy, environment, extension, health, hooks, images, is_docker_name, isolation,
@@ -59,6 +59,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
     let mut isolation = container.isolation;
     isolation.device_requests.append(&mut deploy.devices);
     let container = ContainerSpec { limits: deploy.limits, kernel, isolation, mac_address, ..container };
+    let mut linked = Vec::new();
     let mut spec = ServiceSpec {
         container: Arc::new(container),
         replicas: deploy.replicas,
@@ -78,7 +79,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         failover: own.failover,
         shared_storage: Default::default(),
         routes: Vec::new(),
-        links: naming::links(cx, &mut keys, declared),
+        links: naming::links(cx, &mut keys, declared, &mut linked),
         connectivity: Some(Connectivity { endpoint_mode: deploy.endpoint_mode, networks: joined.settings }),
         networks: joined.names.keys().cloned().collect(),
         aliases: joined.names.into_iter().filter(|(_, aliases)| !aliases.is_empty()).collect(),
@@ -100,6 +101,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         restart_at,
         container_name_at,
         volumes_from,
+        linked,
         pre_start,
         addresses: joined.addresses,
     };

@@ -31,7 +31,16 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Vo
     let mut docker_name = keys.take("name").and_then(|f| {
         let text = cx.filled_text(&f)?;
         if !is_docker_name(text) {
-            cx.mismatch(&f, "the name of a volume");
+            if proto_model::template::has_placeholder(text) {
+                let message = format!("`{}`: Swarm's placeholders are not expanded in a volume's name", f.path);
+                cx.problem(
+                    f.node.at,
+                    message,
+                    "mount a bare path, such as `- /data`: each replica then keeps a volume of its own",
+                );
+            } else {
+                cx.mismatch(&f, "the name of a volume");
+            }
         }
         Some(text.to_owned())
     });
@@ -51,11 +60,11 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Vo
         // An external volume's Docker name is its key, without the project prefix.
         docker_name = Some(key.to_owned());
     }
-    Some(VolumeSpec { docker_name, external, labels, driver, driver_opts })
+    Some(VolumeSpec { docker_name, external, labels, driver, driver_opts, seed: None })
 }
 
 /// Parses `external`: a boolean, or the legacy form `external: {name: ...}`.
-fn external(cx: &mut Context<'_>, field: &Field<'_>) -> (bool, Option<String>) {
+pub(super) fn external(cx: &mut Context<'_>, field: &Field<'_>) -> (bool, Option<String>) {
     if let Value::Map(_) = field.node.value {
         let Some(mut keys) = cx.map(field) else { return (true, None) };
         let name = keys.take("name").and_then(|f| cx.filled_text(&f).map(str::to_owned));

@@ -26,6 +26,9 @@ pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
         };
         let Some(mount) = mount else { continue };
         if let Some(first) = targets.insert(comparable(&mount.target), item.at) {
+            if mounts.iter().any(|(earlier, _)| *earlier == mount) {
+                continue;
+            }
             let (target, place) = (shorten(&mount.target), cx.elsewhere(first, item.at));
             let message = format!("`{target}` is mounted twice: {place} and on line {}", item.at.line);
             cx.problem(item.at, message, "keep one of them");
@@ -202,9 +205,12 @@ fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Optio
                 let message = format!("`{option}` in `{}` has no effect: it is for Docker Desktop", item.path);
                 cx.notice(item.at, message);
             }
+            // Compose ignores it. It may be a mistyped `ro`, and ignoring that would let the container write.
             other => {
-                let message = format!("`{}`: the option `{}` is not supported yet", item.path, shorten(other));
-                cx.problem(item.node.at, message, "use ro, rw, nocopy, or a propagation mode such as rslave");
+                let message = format!("`{}`: there is no option `{}`", item.path, shorten(other));
+                let hint =
+                    "use ro, rw, z, Z, nocopy or a propagation mode such as rslave, with commas between them: `ro,z`";
+                cx.problem(item.node.at, message, hint);
             }
         }
     }
@@ -213,7 +219,20 @@ fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Optio
 
 fn bind(cx: &mut Context<'_>, field: &Field<'_>, path: &str, create: bool) -> Option<MountSource> {
     match host_path(cx, field.node.at, path) {
-        Ok(path) => Some(MountSource::Bind { path: path.to_string_lossy().into_owned(), create, propagation: None }),
+        Ok(absolute) => {
+            // `${PWD}/data` means this machine, too.
+            let dir = cx.dir(field.node.at);
+            let is_substituted = matches!(&field.node.value, Value::Scalar(scalar) if scalar.substituted);
+            let is_by_pwd = is_substituted && absolute.starts_with(dir) && dir.parent().is_some();
+            let absolute = absolute.to_string_lossy().into_owned();
+            if path.starts_with('~') {
+                let message = format!("`{}` means {absolute} on the node; `~` is not uploaded", shorten(path));
+                cx.remark(field.node.at, message);
+            } else if is_by_pwd || !path.starts_with('/') {
+                cx.relative_paths.insert(absolute.clone());
+            }
+            Some(MountSource::Bind { path: absolute, create, propagation: None })
+        }
         Err(why) => {
             cx.problem(field.node.at, format!("`{}`: {why}", field.path), "");
             None

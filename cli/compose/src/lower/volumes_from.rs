@@ -88,6 +88,15 @@ fn take_over(cx: &mut Context<'_>, services: &mut [Service], to: usize, from: &V
     }
 }
 
+/// `links` order the starts as `volumes_from` does.
+pub fn wait_for_links(services: &mut [Service]) {
+    for from in 0..services.len() {
+        for (target, at) in std::mem::take(&mut services[from].linked) {
+            wait(services, from, &target, at);
+        }
+    }
+}
+
 /// Adds an implicit `depends_on` on `target`, unless that would create a cycle.
 fn wait(services: &mut [Service], from: usize, target: &ServiceName, at: Mark) {
     let Some(name) = services.get(from).map(|s| s.name.clone()) else { return };

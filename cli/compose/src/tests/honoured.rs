@@ -236,7 +236,7 @@ fn restart_policies_of_deploy() {
          compose.yaml:7:24: `services.web.deploy.restart_policy.delay` has no effect: the first restart is at once, later ones back off from 100 ms to 60 s\n\
          compose.yaml:7:35: `services.web.deploy.restart_policy.window` has no effect: failures count until a task was ready for a while\n\
          compose.yaml:7:47: `services.web.deploy.restart_policy.max_attempts` has no effect without `condition: on-failure`: restarts continue with backoff\n\
-         compose.yaml:8:33: `services.web.deploy.placement.constraints[0]` has no effect: every node is a worker, servers run no tasks\n"
+         compose.yaml:8:33: `services.web.deploy.placement.constraints[0]` has no effect: every node is a worker, also on a server's host\n"
     );
 }
 
@@ -428,7 +428,7 @@ fn notices_say_what_is_otherwise() {
          compose.yaml:6:13: `services.web.links` has no effect: there is no service `db`\n\
          compose.yaml:7:5: `attach` has no meaning on a cluster: use `ctl logs -f`\n\
          compose.yaml:8:5: `develop` is read by Compose only: files are not watched\n\
-         compose.yaml:9:14: `services.web.command` is not read by a shell: `|` is passed on as it is; for a shell write [\"sh\", \"-c\", \"...\"]\n\
+         compose.yaml:9:5: `services.web.command` is not read by a shell: `|` is passed on as it is; for a shell write [\"sh\", \"-c\", \"...\"]\n\
          compose.yaml:11:22: `services.web.ports[0].app_protocol` has no effect: connections are forwarded unchanged\n\
          compose.yaml:12:19: the variable `NOPE` has no value: it is unset in the container, even if the image sets it\n\
          compose.yaml:13:16: the variable `GONE` is not set: taken as empty\n"

@@ -3,7 +3,9 @@
 //! Does not check whether any node can run it; that is left to placement and reported by `ctl why`.
 
 pub mod data;
+pub(crate) mod directories;
 pub(crate) mod failover;
+pub(crate) mod fixed_addresses;
 pub mod labels;
 pub(crate) mod recovered_volumes;
 pub(crate) mod routes;
@@ -16,8 +18,8 @@ use proto_model::spec::{MountSource, PortMode, PortSpec, ProjectSpec, Protocol, 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::outcome::FieldProblem;
-use super::placement::constraint::{ATTRIBUTES, LABEL_PREFIX, is_attribute};
-use super::state::State;
+use super::placement::constraint::{ATTRIBUTES, LABEL_PREFIX, ROLE, is_attribute};
+use super::state::{SHIPPING, State};
 
 /// Returns all problems with the spec; empty if it is valid.
 pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
@@ -37,6 +39,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     ports(state, spec, &mut problems);
     routes::admit(state, spec, &mut problems);
     recovered_volumes::admit(state, spec, &mut problems);
+    fixed_addresses::admit(state, spec, &mut problems);
     problems.extend(service_addresses::choose(state, spec).err());
     problems
 }
@@ -80,7 +83,7 @@ fn admit_service(
         }
     }
     admit_network(spec, name, service, problems);
-    admit_placement(&at("deploy.placement"), service, problems);
+    admit_placement(state, &at("deploy.placement"), service, problems);
     for (dependency, how) in &service.depends_on {
         if how.required && !spec.services.contains_key(dependency) {
             let message = format!("depends on `{dependency}`, which is not a service of this project");
@@ -118,7 +121,7 @@ fn admit_network(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, 
     problems.push(problem(&at, &format!("`{name}` uses the network of `{named}`, which {fault}"), hint));
 }
 
-fn admit_placement(at: &str, service: &ServiceSpec, problems: &mut Vec<FieldProblem>) {
+fn admit_placement(state: &State, at: &str, service: &ServiceSpec, problems: &mut Vec<FieldProblem>) {
     let placement = &service.placement;
     if service.mode == ServiceMode::Global && placement.max_per_node > 0 {
         let message = "a global service has one task on each node anyway";
@@ -127,7 +130,7 @@ fn admit_placement(at: &str, service: &ServiceSpec, problems: &mut Vec<FieldProb
     let constraints = placement.constraints.iter().map(|c| ("constraints", &c.attribute));
     let spread = placement.spread.iter().map(|attribute| ("preferences", attribute));
     for (field, attribute) in constraints.chain(spread) {
-        if !is_attribute(attribute) {
+        if !(is_attribute(attribute) || attribute == ROLE && state.version() >= SHIPPING) {
             let message = format!("nodes have no `{attribute}`");
             let hint = format!("one of {}, or {LABEL_PREFIX}KEY", ATTRIBUTES.join(", "));
             problems.push(problem(&format!("{at}.{field}"), &message, &hint));

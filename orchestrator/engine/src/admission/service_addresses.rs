@@ -35,7 +35,7 @@ pub(crate) fn choose(state: &State, spec: &ProjectSpec) -> Result<Vec<(ServiceKe
             continue;
         };
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
-        let (pool, field) = pool(name, connectivity, range)?;
+        let (pool, field) = pool(state, name, connectivity, range)?;
         let present = state.service(&key).and_then(|service| service.address);
         if !present.is_some_and(|address| pool.contains(address)) {
             wishes.push(Wish { key, pool, field, present });
@@ -69,9 +69,14 @@ pub(crate) fn choose(state: &State, spec: &ProjectSpec) -> Result<Vec<(ServiceKe
 }
 
 /// Where a service's address must come from, and the field that says so.
-fn pool(name: &ServiceName, connectivity: &Connectivity, range: Cidr) -> Result<(Cidr, String), FieldProblem> {
+fn pool(
+    state: &State,
+    name: &ServiceName,
+    connectivity: &Connectivity,
+    range: Cidr,
+) -> Result<(Cidr, String), FieldProblem> {
     let mut narrowest = (range, format!("services.{name}"));
-    for (network, on) in &connectivity.networks {
+    for (network, on) in connectivity.networks.iter().filter(|(_, on)| !state.is_outside_range(on)) {
         let subnet = on.subnet.map(|subnet| (subnet, subnet.to_string(), format!("networks.{network}.ipam")));
         let field = format!("services.{name}.networks.{network}.ipv4_address");
         for (net, text, field) in

@@ -190,6 +190,10 @@ fn what(command: &Command) -> Option<What> {
             };
             about("ChangeVolume", project.as_str(), format!("volume/{name}"), detail)
         }
+        Command::ChangeSettings { project, change } => {
+            let (call, object, detail) = super::project_settings::describe(change);
+            about(call, project.as_ref().map_or("", ProjectName::as_str), object, detail)
+        }
         Command::Recover { step } => {
             let call = match step {
                 RecoveryStep::Restore { .. } => "Restore",
@@ -213,6 +217,7 @@ fn what(command: &Command) -> Option<What> {
         | Command::ReportConditions { .. }
         | Command::ReportInventory { .. }
         | Command::SettleImage { .. }
+        | Command::ChangeArtifact { .. }
         | Command::ApplyPlan { .. }
         | Command::FoundAuthority { .. } => None,
     }

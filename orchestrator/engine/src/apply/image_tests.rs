@@ -36,6 +36,7 @@ impl World {
             services: BTreeMap::from([(key().service, service)]),
             volumes: BTreeMap::new(),
             networks: BTreeSet::new(),
+            directories: Default::default(),
         };
         match self.say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false }) {
             Outcome::Project { services, .. } => services[0].1,
@@ -77,6 +78,7 @@ fn world(version: u32) -> World {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        routes: Default::default(),
     };
     world.done(Command::RegisterNode { info });
     world

@@ -60,6 +60,7 @@ fn info(zone: &str) -> NodeInfo {
         labels: BTreeMap::from([("zone".to_owned(), zone.to_owned())]),
         features: BTreeSet::new(),
         wireguard: None,
+        routes: Default::default(),
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::release::{NewRelease, admit_and_put};
 use super::{refusal, rollout};
+use crate::model::Task;
 use crate::model::{Lifecycle, LifecycleAction, Origin};
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::state::State;
@@ -64,7 +65,8 @@ pub(super) fn start_with_dependencies(
     switch(state, project, &names, Lifecycle::Started, outcome)
 }
 
-/// Replaces the tasks of these services whose containers somebody has stopped, unless `outcome` is a refusal.
+/// Replaces the tasks of these services whose containers somebody has stopped, and those that wait for another try at
+/// their image, unless `outcome` is a refusal.
 pub(super) fn start_containers(
     state: &mut State,
     project: &ProjectName,
@@ -74,7 +76,9 @@ pub(super) fn start_containers(
     if state.has_inventories() && matches!(outcome, Outcome::Project { .. }) {
         let services = state.services_of(project).filter(|service| names.contains(&service.key.service));
         let tasks = services.flat_map(|service| state.tasks_of(&service.key));
-        let stopped = Vec::from_iter(tasks.filter(|task| task.is_wanted() && task.is_stopped_from_outside()).cloned());
+        let is_stuck = |task: &&Arc<Task>| task.is_wanted() && (task.is_stopped_from_outside() || task.lacks_image());
+        let (waiting, stopped): (Vec<_>, Vec<_>) = tasks.filter(is_stuck).cloned().partition(|task| task.lacks_image());
+        super::volume::replace_tasks(state, waiting, "an operator has it try its image again");
         stopped.iter().for_each(|task| note_update(&mut outcome, &task.service.service));
         super::volume::replace_tasks(state, stopped, "an operator starts its service");
     }

@@ -2,6 +2,7 @@
 //!
 //! One file per family of commands. No side effects outside State.
 
+mod artifact;
 mod audit;
 mod conditions;
 mod failover;
@@ -21,6 +22,7 @@ mod node_tests;
 mod one_off;
 mod plan;
 mod project;
+mod project_settings;
 mod recovery;
 mod refusal;
 mod release;
@@ -31,6 +33,8 @@ mod sealing;
 #[cfg(test)]
 mod sealing_tests;
 mod server;
+#[cfg(test)]
+mod shipping_tests;
 mod status;
 mod volume;
 #[cfg(test)]
@@ -152,6 +156,8 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::NoteLeader { id } => failover::note_leader(state, *id),
         Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),
         Command::ReportInventory { node, inventory } => volume::report_inventory(state, *node, inventory),
+        Command::ChangeArtifact { project, change } => artifact::change(state, project, change),
+        Command::ChangeSettings { project, change } => project_settings::change(state, project.as_ref(), change),
         Command::GrantVolume { project, name, grantee, granted } => {
             volume::grant(state, project, name, grantee, *granted)
         }

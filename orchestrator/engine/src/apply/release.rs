@@ -26,6 +26,9 @@ pub(super) struct NewRelease {
 pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: NewRelease) -> Outcome {
     let NewRelease { spec, origin, mut notices } = made;
     let mut problems = admission::admit(state, &spec);
+    if let Some(present) = present.filter(|_| origin == Origin::Applied) {
+        problems.extend(admission::directories::admit(present.spec(), &spec));
+    }
     // A restart changes no mounts.
     let may_change_data = state.has_inventories() && !matches!(origin, Origin::Restarted { .. });
     if may_change_data && problems.is_empty() {
@@ -47,6 +50,9 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     notices.extend(starting_empty(state, &spec));
     notices.extend(admission::recovered_volumes::notices(state, &spec));
     notices.extend(admission::routes::notices(&before, state, &spec));
+    if origin == Origin::Applied {
+        super::project_settings::forget_pulled(state, &spec);
+    }
     let name = spec.name.clone();
     let unchanged = restarted.is_empty() && present.is_some_and(|p| **p.spec() == spec);
     if !unchanged {

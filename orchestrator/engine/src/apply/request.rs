@@ -3,6 +3,7 @@
 use proto_model::digest::hash_u64;
 
 use crate::command::{Command, Stamped};
+use crate::model::SettingsChange;
 use crate::state::hash::hash_encoded;
 use crate::state::requests::Request;
 
@@ -35,6 +36,11 @@ fn content(command: &Command) -> u64 {
         | Command::Recover { .. }
         | Command::GrantVolume { .. }
         | Command::ChangeVolume { .. } => hash_encoded(command),
+        // The digest of a password is salted.
+        Command::ChangeSettings { project, change: SettingsChange::PutLogin { registry, login } } => {
+            hash_u64(&(project, registry, &login.username))
+        }
+        Command::ChangeSettings { .. } => hash_encoded(command),
         Command::PutBlob { digest, .. } => hash_u64(digest),
         Command::Rebalance { .. } => hash_u64(&"rebalance"),
         Command::BeginKeyRotation { .. } => hash_u64(&"rotate"),

@@ -25,8 +25,9 @@ use crate::words::ago;
 /// Explains a service or one slot. `wall` is the current time, for computing ages.
 pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> Option<Explanation> {
     let service = state.service(key)?;
-    let explained =
+    let mut explained =
         if service.removing { of_removed(state, service) } else { from_last_statuses(state, service, slot, wall) };
+    explained.detail.extend(crate::artifacts::at_risk(state, service));
     Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),

@@ -1,5 +1,6 @@
 //! The object types in State. Plain data: `apply` changes them and `explain` describes them.
 
+mod artifact;
 pub mod audit;
 pub mod blob;
 pub mod data;
@@ -10,6 +11,7 @@ mod lifecycle;
 pub mod network;
 pub mod node;
 pub mod project;
+mod project_settings;
 mod recovery;
 pub mod rollout;
 pub mod sealing;
@@ -20,6 +22,7 @@ pub mod task;
 pub mod usage;
 pub mod volume;
 
+pub use artifact::{Artifact, ArtifactChange, ArtifactKey};
 pub use audit::{Asker, AuditNote, AuditOutcome, AuditRecord};
 pub(crate) use blob::as_bytes;
 pub use blob::{Blob, Content};
@@ -30,6 +33,7 @@ pub use lifecycle::{Lifecycle, LifecycleAction, RunOptions};
 pub use network::Ranges;
 pub use node::{Brake, Node, Reachability};
 pub use project::{Deletion, Origin, Project, Release};
+pub use project_settings::{ProjectSettings, SettingsChange, StoredLogin, StoredSecret};
 pub use recovery::{FoundNode, FoundTask, Recovery, RecoveryStep};
 pub use rollout::{Back, Earlier, Rollout, RolloutState, SlotFailure};
 pub use sealing::{KeyRotation, RotationPhase, SealedPart, Sealing};

@@ -4,7 +4,7 @@ use proto_model::assignment::Desired;
 use proto_model::cause::Cause;
 use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
 use proto_model::revision::{Revision, Time, Uid, Wall};
-use proto_model::spec::{ContainerSpec, HealthSpec, PortSpec, Reservations, VolumeSpec};
+use proto_model::spec::{ContainerSpec, HealthSpec, PortSpec, Reservations, Upload, VolumeSpec};
 use proto_model::task_state::{Phase, TaskStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -123,6 +123,16 @@ impl Task {
     /// Whether somebody has stopped its container, and `restart: unless-stopped` leaves it so.
     pub fn is_stopped_from_outside(&self) -> bool {
         self.status.phase == Phase::Exited && self.status.cause() == Cause::StoppedFromOutside
+    }
+
+    /// Whether its last try to get its image has failed.
+    pub fn lacks_image(&self) -> bool {
+        !self.has_container() && self.status.cause() == Cause::ImagePull
+    }
+
+    /// The uploads that it mounts, and those that its volumes are created with.
+    pub fn uploads(&self) -> impl Iterator<Item = &Upload> {
+        self.container.uploads().chain(self.volumes.values().flat_map(|volume| &volume.seed))
     }
 
     /// Whether its container mounts the volume or host path of this name.

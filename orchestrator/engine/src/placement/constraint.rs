@@ -3,6 +3,8 @@
 //! Compose Specification, `deploy.placement` and `platform`; values are compared as Swarm compares them, without regard
 //! to case, and an absent label has the empty value.
 
+use proto_model::image_name::architecture;
+use proto_model::node::FEATURE_SERVER_HOST;
 use proto_model::spec::{Constraint, ServiceSpec};
 use std::borrow::Cow;
 
@@ -10,6 +12,8 @@ use crate::model::Node;
 
 /// Attributes other than labels.
 pub const ATTRIBUTES: [&str; 4] = ["node.id", "node.hostname", "node.platform.os", "node.platform.arch"];
+/// Swarm's `manager` is a node on a server's host. Since State version 11.
+pub const ROLE: &str = "node.role";
 /// What a label's attribute begins with.
 pub const LABEL_PREFIX: &str = "node.labels.";
 
@@ -22,6 +26,7 @@ pub fn is_attribute(attribute: &str) -> bool {
 pub fn value_of<'a>(node: &'a Node, attribute: &str) -> Cow<'a, str> {
     match attribute {
         "node.id" => Cow::Owned(node.info.id.to_string()),
+        ROLE => Cow::Borrowed(if node.info.features.contains(FEATURE_SERVER_HOST) { "manager" } else { "worker" }),
         "node.hostname" => Cow::Borrowed(&node.info.hostname),
         "node.platform.os" => Cow::Borrowed(&node.info.os),
         "node.platform.arch" => Cow::Borrowed(&node.info.arch),
@@ -49,17 +54,6 @@ pub fn is_for(platform: &str, node: &Node) -> bool {
     let arch = parts.next().map(architecture);
     os.eq_ignore_ascii_case(&node.info.os)
         && arch.is_none_or(|arch| arch.eq_ignore_ascii_case(architecture(&node.info.arch)))
-}
-
-/// One name for an architecture: kernels and image registries call the same thing differently.
-fn architecture(name: &str) -> &str {
-    match name {
-        "x86_64" | "x86-64" => "amd64",
-        "aarch64" => "arm64",
-        "i386" | "i686" => "386",
-        "armv7l" | "armhf" => "arm",
-        other => other,
-    }
 }
 
 /// Whether a node has the platform that a service asks for, and satisfies its constraints.

@@ -232,7 +232,7 @@ impl DataRules {
             if !planned.is_empty() && !planned.contains(&id) {
                 return Err(DataRefusal::Partner(partner.key.service.clone(), Some(node_names(state, &planned))));
             }
-            if self.anchors.is_empty() && !can_run(partner, node) {
+            if self.anchors.is_empty() && !can_run(state, partner, node) {
                 return Err(DataRefusal::Partner(partner.key.service.clone(), None));
             }
         }
@@ -298,8 +298,9 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
     Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} on {there}; {hint}")))
 }
 
-fn can_run(service: &Arc<Service>, node: &Node) -> bool {
-    let lacks = needs::lack(&service.spec.container, &service.volumes, &node.info.features, &[]);
+fn can_run(state: &State, service: &Arc<Service>, node: &Node) -> bool {
+    let granted = state.granted(&service.key.project);
+    let lacks = needs::lack(&service.spec.container, &service.volumes, &node.info.features, granted, &[]);
     service.spec.replicas == 0 || is_eligible(&service.spec, node) && lacks.is_none()
 }
 

@@ -1,5 +1,6 @@
 //! The scheduler's filters: whether a node can run a task, and if not, why.
 
+use proto_model::artifact::ArtifactOrigin;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::needs::{self, Ability, Lack};
 use proto_model::node::FEATURE_FENCE;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 use super::data::{DataRefusal, DataRules};
 use super::{FreeCapacity, constraint};
-use crate::model::{Node, Service, Task};
+use crate::model::{ArtifactKey, Node, Service, Task};
 use crate::state::State;
 use crate::state::addresses::has_free_address;
 
@@ -37,6 +38,11 @@ pub enum Refusal {
         /// The `platform` in the manifest.
         wanted: String,
         /// The node's `OS/ARCH`.
+        node: String,
+    },
+    /// A shipped image was not built for the node's architecture.
+    ImagePlatform {
+        built: String,
         node: String,
     },
     /// The node has reached `max_replicas_per_node`.
@@ -152,7 +158,9 @@ pub fn check_node(
         return Err(Refusal::NoFence);
     }
     check_eligible(&wanted.spec, node)?;
-    if let Some(lack) = needs::lack(&wanted.spec.container, &wanted.specs, &node.info.features, &[]) {
+    shipped_image(state, wanted, node)?;
+    let granted = state.granted(&wanted.key.project);
+    if let Some(lack) = needs::lack(&wanted.spec.container, &wanted.specs, &node.info.features, granted, &[]) {
         return Err(Refusal::Lacks(lack));
     }
     network(state, wanted, node)?;
@@ -202,6 +210,21 @@ pub fn check_eligible(spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
     }
 }
 
+/// An image that ctl has shipped is in no registry, and was built for certain platforms.
+fn shipped_image(state: &State, wanted: &TaskRequirements, node: &Node) -> Result<(), Refusal> {
+    let id = Some(&wanted.spec.container.image_id).filter(|id| !id.is_empty());
+    let artifact = id.and_then(|id| state.artifact(&ArtifactKey::of(&wanted.key.project, id)));
+    let Some(manifest) = artifact.map(|a| &a.manifest).filter(|m| m.origin != ArtifactOrigin::Imported) else {
+        return Ok(());
+    };
+    if !node.info.features.contains(Ability::Artifacts.feature()) {
+        return Err(Refusal::Lacks(Lack::Ability(Ability::Artifacts)));
+    }
+    let platforms = || Vec::from_iter(manifest.images.iter().map(|image| image.platform.as_str())).join(", ");
+    let refusal = || Refusal::ImagePlatform { built: platforms(), node: node.info.arch.clone() };
+    manifest.image_for(&node.info.arch).map(drop).ok_or_else(refusal)
+}
+
 fn network(state: &State, wanted: &TaskRequirements, node: &Node) -> Result<(), Refusal> {
     // An agent of the first release would ignore `internal`.
     let is_binding = wanted.spec.connectivity.as_ref().is_some_and(|connectivity| connectivity.is_binding());
@@ -243,14 +266,14 @@ impl Refusal {
             Refusal::NoFence => "fence",
             Refusal::Engine(_) => "engine",
             Refusal::Constraint { constraint, .. } => return Cow::Owned(Written(constraint).to_string()),
-            Refusal::Platform { .. } => "platform",
+            Refusal::Platform { .. } | Refusal::ImagePlatform { .. } => "platform",
             Refusal::MaxPerNode(_) => "max-per-node",
             Refusal::Cpu { .. } => "cpu",
             Refusal::Memory { .. } => "memory",
             Refusal::HostPort(_) => "host-port",
             Refusal::Data(refusal) => refusal.kind(),
             Refusal::Addresses => "addresses",
-            Refusal::Lacks(Lack::Permission(_)) => "policy",
+            Refusal::Lacks(Lack::Permission(_) | Lack::Grant(_) | Lack::Denied(_)) => "policy",
             Refusal::Lacks(Lack::Ability(_)) => "feature",
             Refusal::NetworkOwnerElsewhere(_) => "network-mode",
             Refusal::Avoided => "avoided",
@@ -273,6 +296,9 @@ impl fmt::Display for Refusal {
                 write!(f, "`{}` is required, the node has `{value}`", Written(constraint))
             }
             Refusal::Platform { wanted, node } => write!(f, "`platform: {wanted}` is required, the node is {node}"),
+            Refusal::ImagePlatform { built, node } => {
+                write!(f, "the image is for {built}, the node is {node}; `ctl apply` builds it for every node")
+            }
             Refusal::MaxPerNode(most) => write!(f, "it has as many tasks of the service as one node may have ({most})"),
             Refusal::Cpu { wanted, free, total } => write!(
                 f,

@@ -103,7 +103,13 @@ fn cluster(hosts: &[Host], services: &[ServiceSpec], tasks: &[(usize, usize)]) -
         let name = format!("p{index}");
         let services = BTreeMap::from([("web".parse().expect("a name"), spec.clone())]);
         let volumes = BTreeMap::from([("data".to_owned(), VolumeSpec::default())]);
-        let spec = ProjectSpec { name: name.parse().expect("a name"), services, volumes, networks: BTreeSet::new() };
+        let spec = ProjectSpec {
+            name: name.parse().expect("a name"),
+            services,
+            volumes,
+            networks: BTreeSet::new(),
+            directories: Default::default(),
+        };
         // One that wants the port of an earlier one is refused, and is not there then.
         let refusable = say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false });
         assert!(matches!(refusable, Outcome::Project { .. } | Outcome::Rejected(_)), "{refusable:?}");
@@ -141,6 +147,7 @@ fn info(index: usize, host: &Host) -> NodeInfo {
         labels,
         features: BTreeSet::new(),
         wireguard: None,
+        routes: Default::default(),
     }
 }
 

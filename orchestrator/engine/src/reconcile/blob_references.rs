@@ -1,7 +1,7 @@
 //! Reference counts of configs and secrets, updated incrementally. `reap` removes the blobs that have none.
 
 use proto_model::id::BlobDigest;
-use proto_model::spec::ServiceSpec;
+use proto_model::spec::{ServiceSpec, Upload};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,10 +25,11 @@ impl BlobReferences {
 
     pub(super) fn advance(&mut self, before: &State, after: &State) {
         self.recount(State::tasks_changed(before, after), |task: &Task| {
-            task.container.files.iter().map(|file| file.digest.clone())
+            task.container.files.iter().map(|file| file.digest.clone()).chain(task.uploads().filter_map(Upload::blob))
         });
         self.recount(State::projects_changed(before, after), |project: &Project| {
-            project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(digests)
+            let seeds = project.releases.iter().flat_map(|r| r.spec.seeds()).filter_map(Upload::blob);
+            project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(digests).chain(seeds)
         });
         self.recount(State::services_changed(before, after), |service: &Service| {
             service.rollout.iter().flat_map(|rollout| &rollout.from).flat_map(|from| digests(&from.spec))

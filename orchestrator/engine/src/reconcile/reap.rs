@@ -23,10 +23,11 @@ pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
 }
 
 fn expiries(work: &Worklist) -> impl Iterator<Item = (&BlobDigest, Time)> {
-    let of_gateway: BTreeSet<&BlobDigest> = work.state.gateway().blobs().collect();
+    let stored = work.state.all_settings().flat_map(|(_, settings)| settings.blobs());
+    let outside_specs: BTreeSet<&BlobDigest> = work.state.gateway().blobs().chain(stored).collect();
     let unreferenced = work
         .state
         .blobs()
-        .filter(move |blob| !of_gateway.contains(&blob.digest) && !work.blob_references.contains(&blob.digest));
+        .filter(move |blob| !outside_specs.contains(&blob.digest) && !work.blob_references.contains(&blob.digest));
     unreferenced.map(|blob| (&blob.digest, blob.put_at.after_ms(BLOB_KEPT_MS)))
 }

@@ -1,5 +1,7 @@
 //! IP allocation in a node's subnet. A released address is not reused until a cool-down has passed.
 
+use super::SHIPPING;
+use proto_model::spec::{NetworkAttachment, ServiceSpec};
 use std::net::{IpAddr, Ipv4Addr};
 
 use proto_model::revision::Time;
@@ -35,4 +37,28 @@ pub(crate) fn address_free_at(state: &State, node: &Node, now: Time) -> Option<T
     let hosts = task_hosts(&node.network);
     let (first, last) = (IpAddr::V4(hosts.start.into()), IpAddr::V4((hosts.end - 1).into()));
     state.address_cooldowns.range(first..=last).map(|(_, until)| *until).filter(|until| *until > now).min()
+}
+
+impl State {
+    /// Whether a network's subnet and fixed address have nothing to do with the range of service addresses.
+    pub(crate) fn is_outside_range(&self, on: &NetworkAttachment) -> bool {
+        let Some(range) = self.ranges().and_then(|ranges| ranges.nets()).map(|nets| nets.services) else {
+            return false;
+        };
+        let is_inside = match on.ipv4_address {
+            Some(address) => range.contains(address),
+            None => on.subnet.is_none_or(|subnet| range.contains(subnet.address()) && range.contains(subnet.last())),
+        };
+        self.version >= SHIPPING && !is_inside
+    }
+
+    /// A service's fixed addresses outside that range, each with its network's key and settings.
+    pub(crate) fn outside_addresses<'a>(
+        &'a self,
+        spec: &'a ServiceSpec,
+    ) -> impl Iterator<Item = (&'a str, &'a NetworkAttachment, Ipv4Addr)> {
+        let networks = spec.connectivity.iter().flat_map(|connectivity| &connectivity.networks);
+        networks
+            .filter_map(|(key, on)| Some((key.as_str(), on, on.ipv4_address.filter(|_| self.is_outside_range(on))?)))
+    }
 }

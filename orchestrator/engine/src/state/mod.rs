@@ -12,6 +12,7 @@ pub mod invariant;
 mod ownership;
 pub(crate) mod requests;
 mod sealing;
+mod shipping;
 mod stored;
 pub(crate) mod versions;
 mod volumes;
@@ -27,6 +28,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::model::gateway::GatewayState;
+use super::model::{Artifact, ArtifactKey, ProjectSettings};
 use super::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
     Token, Usage, Volume, VolumeGrants, VolumeKey,
@@ -35,7 +37,7 @@ pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 use versions::FIRST_VERSION;
 pub use versions::{
-    FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL,
+    FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL, SHIPPING,
     SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
 };
 
@@ -82,6 +84,9 @@ pub struct State {
     pub(crate) inventories: OrdMap<NodeId, Arc<Inventory>>,
     /// By the name of the data.
     pub(crate) volume_grants: OrdMap<String, Arc<VolumeGrants>>,
+    pub(crate) artifacts: OrdMap<ArtifactKey, Arc<Artifact>>,
+    /// Those of `None` are for all projects.
+    pub(crate) project_settings: OrdMap<Option<ProjectName>, Arc<ProjectSettings>>,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -133,6 +138,8 @@ impl State {
             by_data_name: OrdMap::new(),
             inventories: OrdMap::new(),
             volume_grants: OrdMap::new(),
+            artifacts: OrdMap::new(),
+            project_settings: OrdMap::new(),
         }
     }
 

@@ -13,6 +13,7 @@ use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
 use crate::model::gateway::GatewayState;
+use crate::model::{Artifact, ArtifactKey, ProjectSettings};
 use crate::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
     Token, Usage, Volume, VolumeGrants, VolumeKey, is_default,
@@ -71,6 +72,10 @@ pub(super) struct StoredState {
     inventories: OrdMap<NodeId, Arc<Inventory>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     volume_grants: OrdMap<String, Arc<VolumeGrants>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    artifacts: OrdMap<ArtifactKey, Arc<Artifact>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    project_settings: OrdMap<Option<ProjectName>, Arc<ProjectSettings>>,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -113,6 +118,8 @@ impl From<State> for StoredState {
             removed_nodes: s.removed_nodes,
             inventories: s.inventories,
             volume_grants: s.volume_grants,
+            artifacts: s.artifacts,
+            project_settings: s.project_settings,
         }
     }
 }
@@ -168,6 +175,8 @@ impl From<StoredState> for State {
             removed_nodes: s.removed_nodes,
             inventories: s.inventories,
             volume_grants: s.volume_grants,
+            artifacts: s.artifacts,
+            project_settings: s.project_settings,
             by_service,
             by_node,
             by_address,

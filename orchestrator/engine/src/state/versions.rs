@@ -44,3 +44,5 @@ pub const IMAGES: u32 = 10;
 pub(crate) const UNIQUE_NODE_NAMES: u32 = 10;
 /// Nodes report inventories, and data is identified by its name on a node instead of by its key in the manifest.
 pub const INVENTORIES: u32 = 11;
+/// Artifacts, the settings of projects, the routes of nodes, `node.role`, and fixed addresses outside the cluster's range.
+pub const SHIPPING: u32 = 11;

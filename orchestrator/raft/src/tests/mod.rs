@@ -11,6 +11,7 @@ mod refusals;
 mod sample;
 mod sample_data;
 mod sample_hosts;
+mod sample_shipping;
 
 use std::path::Path;
 use std::time::Duration;

@@ -21,7 +21,7 @@ use proto::spec::{
 };
 use proto::task_state::{Health, Phase, TaskStatus};
 
-fn digest(n: u64) -> BlobDigest {
+pub(super) fn digest(n: u64) -> BlobDigest {
     BlobDigest(format!("{n:064x}"))
 }
 
@@ -440,7 +440,7 @@ fn ranges() -> Ranges {
     Ranges::default()
 }
 
-fn sealed() -> Content {
+pub(super) fn sealed() -> Content {
     Content::Sealed { key_id: OLD_KEY.to_owned(), nonce: vec![9; 24], bytes: vec![1, 2, 3] }
 }
 
@@ -452,6 +452,7 @@ fn project() -> ProjectSpec {
         services: BTreeMap::from([(key().service, service)]),
         volumes: BTreeMap::new(),
         networks: BTreeSet::from(["default".to_owned()]),
+        directories: Default::default(),
     }
 }
 
@@ -469,6 +470,7 @@ fn node() -> NodeInfo {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        routes: Default::default(),
     }
 }
 

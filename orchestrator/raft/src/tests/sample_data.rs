@@ -27,6 +27,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         services: [("web".parse().expect("a name"), service)].into(),
         volumes: Default::default(),
         networks: Default::default(),
+        directories: Default::default(),
     };
     vec![
         ("report-inventory-11", Command::ReportInventory { node, inventory: Box::new(inventory()) }),

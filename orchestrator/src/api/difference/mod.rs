@@ -260,7 +260,11 @@ fn source(value: Option<&Value>) -> String {
     match value {
         Some(Value::Object(map)) => {
             let named = map.values().find_map(|v| v.get("name").or(v.get("path"))).and_then(Value::as_str);
-            named.map_or_else(|| map.keys().cloned().collect(), str::to_owned)
+            let name: String = named.map_or_else(|| map.keys().cloned().collect(), str::to_owned);
+            // An upload changes under the same name.
+            let digest = map.get("upload").and_then(|upload| upload["digest"].as_str());
+            let short = digest.and_then(|digest| digest.trim_start_matches("sha256:").get(..8));
+            short.map_or(name.clone(), |short| format!("{name}@{short}"))
         }
         Some(other) => text("", other),
         None => String::new(),

@@ -19,7 +19,7 @@ use super::{field_paths, refusal};
 use crate::engine::{Command, Outcome, Rejection, Stamped, State, apply};
 use crate::errors;
 pub(super) use defaults::fill_defaults;
-pub(super) use values::admit_process;
+pub(super) use values::{admit_process, is_reference};
 
 /// Leaves room in a log entry for its header, the caller and the request id.
 const PROJECT_MAX_BYTES: usize = LOG_ENTRY_MAX_BYTES - 2_048;
@@ -43,6 +43,9 @@ pub(super) fn admit(
     }
     if caller.project().is_some() {
         problems.extend(field_paths::located(&of_other_compose_projects(state, &spec), field_paths::APPLY));
+    }
+    if !caller.is_admin() {
+        problems.extend(ungranted(&spec, state));
     }
     let kept = state.services_of(&spec.name).filter(|s| !prune && !spec.services.contains_key(&s.key.service));
     let counts = spec.services.values().chain(kept.map(|s| &*s.spec)).map(|service| service.replicas);
@@ -69,6 +72,15 @@ pub(super) fn admit_scale(key: &ServiceKey, replicas: u32, state: &State) -> Res
 
 pub(super) fn unreadable(error: ConvertError) -> impl Iterator<Item = v1::FieldProblem> {
     error.all().map(|error| errors::problem(&error.field, &error.problem, ""))
+}
+
+fn ungranted(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
+    let present = state.project(&spec.name).map(|project| &**project.spec());
+    let problem = |(service, permission, what)| {
+        let hint = format!("an admin can run `ctl permission grant {permission} -p {}`", spec.name);
+        errors::problem(&format!("project.services.{service}"), &format!("{what} needs a grant"), &hint)
+    };
+    proto::needs::missing_grants(spec, present, state.granted(&spec.name)).into_iter().map(problem).collect()
 }
 
 /// Leaves out a count that is too high by itself: the engine names its service.

@@ -1,7 +1,8 @@
 //! Finds values that no Docker Engine accepts, and which a node would otherwise retry for ever.
 
+use proto::artifact::is_shipped_name;
 use proto::chain::shorten;
-use proto::image_name::split_tag;
+use proto::image_name::{is_sha256, split_tag};
 use proto::limits::{ECHO_MAX_BYTES, MEMORY_MIN_BYTES, PROBLEMS_MAX};
 use proto::syntax::{CAPABILITIES, ULIMITS, is_docker_name, is_host_name, is_image, is_signal, is_variable};
 use proto::v1;
@@ -31,15 +32,21 @@ const VOLUME: Form = ("the name of a volume", |text| is_docker_name(text) && tex
 const WORD: Form = ("one word", |text| !text.contains(|c: char| c.is_whitespace() || c.is_control()));
 const VARIABLE: Form = ("the name of a variable", is_variable);
 const IMAGE: Form = ("the name of an image", is_reference);
+const UPLOAD: Form = ("a digest", |text| is_sha256(text) || is_sha256(&format!("sha256:{text}")));
 const SIGNAL: Form = ("a signal such as SIGTERM", |text| is_signal(&text.to_ascii_uppercase()));
 const CAPABILITY: Form = ("a capability such as NET_ADMIN", |text| {
     CAPABILITIES.contains(&text.to_ascii_uppercase().trim_start_matches("CAP_"))
 });
 
-fn is_reference(text: &str) -> bool {
+/// The names that agents give to shipped images are refused: they would reach another project's.
+pub(in crate::api) fn is_reference(text: &str) -> bool {
     let (repository, tag) = split_tag(text.split('@').next().unwrap_or(text));
     let last = repository.rsplit('/').next().unwrap_or(repository);
-    is_image(text) && tag != Some("") && !last.is_empty() && !last.contains(char::is_uppercase)
+    is_image(text)
+        && !is_shipped_name(text)
+        && tag != Some("")
+        && !last.is_empty()
+        && !last.contains(char::is_uppercase)
 }
 
 fn is_volume_key(text: &str) -> bool {
@@ -63,6 +70,9 @@ pub(super) fn check(project: &v1::ProjectSpec) -> Vec<v1::FieldProblem> {
         checker.within(at, [volume], |checker, volume| {
             checker.require("key", is_volume_key(key), "may have only letters, digits, `.`, `_` and `-`");
             checker.texts("docker_name", &volume.docker_name, VOLUME);
+            checker.texts("seed.digest", volume.seed.iter().map(|seed| &seed.digest), UPLOAD);
+            let is_plain = !volume.external && volume.driver.is_none() && volume.driver_opts.is_empty();
+            checker.require("seed", is_plain || volume.seed.is_none(), "is only for plain local volumes");
             checker.texts("driver", &volume.driver, WORD);
             checker.no_nul("driver_opts", volume.driver_opts.iter().flat_map(|(key, value)| [key, value]));
         });
@@ -208,11 +218,12 @@ impl Checker {
     fn container(&mut self, container: &v1::ContainerSpec) {
         // The engine reports an empty one.
         self.texts("image", Some(&container.image).filter(|image| !image.is_empty()), IMAGE);
+        self.texts("image_id", Some(&container.image_id).filter(|id| is_shipped_name(id)), ("an id", is_sha256));
         let command = container.command.as_ref().map_or(&[][..], |list| &list.items);
         self.process(command, &container.environment, &container.user, &container.working_dir);
         self.no_nul("entrypoint", container.entrypoint.iter().flat_map(|list| &list.items));
         self.texts("unset_environment", &container.unset_environment, VARIABLE);
-        self.texts("hostname", filled(&container.hostname), HOST);
+        self.texts("hostname", filled(&container.hostname), ("a host name", proto::template::is_host_name));
         self.texts("container_name", filled(&container.container_name), NAME);
         self.texts("stop_signal", filled(&container.stop_signal), SIGNAL);
         self.range("stop_grace_ms", container.stop_grace_ms, TIME_MS);
@@ -254,6 +265,7 @@ impl Checker {
             match &mount.source {
                 Some(v1::mount::Source::Bind(bind)) => checker.texts("bind.path", [&bind.path], PATH),
                 Some(v1::mount::Source::Image(image)) => checker.texts("image", [image], IMAGE),
+                Some(v1::mount::Source::Upload(upload)) => checker.texts("upload.digest", [&upload.digest], UPLOAD),
                 _ => {}
             }
         });

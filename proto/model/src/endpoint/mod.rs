@@ -97,6 +97,9 @@ pub struct ServiceNetwork {
     pub expects_endpoint: bool,
     /// Tasks on nodes whose agent is silent. They are no endpoints, but may still run, and so stay on the networks.
     pub on_lost_nodes: Vec<Ipv4Addr>,
+    /// Fixed addresses outside the cluster's range, by network. Each leads to the service from that network only.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fixed_addresses: BTreeMap<String, Ipv4Addr>,
 }
 
 impl ServiceNetwork {

@@ -3,11 +3,15 @@
 //! Pure. The scheduler checks them against a node's announced features, and the agent checks again before creating the
 //! container, because the node has the final say. Paths are compared as text, without looking at the host.
 
+mod deployer;
+mod permission;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::str::FromStr;
 
 use crate::spec::{ContainerSpec, Hooks, Isolation, Mount, MountSource, Namespace, VolumeSpec};
+pub use deployer::{asks_of_deployer, is_log_address, missing_grants, without_password};
+pub use permission::{Grants, NodePolicy, Permission, words};
 
 /// Docker's default capabilities minus NET_RAW, which would let a container spoof its neighbours.
 const DEFAULT_CAPABILITIES: [&str; 13] = [
@@ -43,36 +47,9 @@ const FOREIGN_FILE_SYSTEMS: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"]
 /// Mount options that make `device` a host path, regardless of `type`.
 const HOST_PATH_OPTIONS: [&str; 4] = ["bind", "rbind", "move", "remount"];
 
-/// A privilege that a node must grant with `agent --allow`. None is granted by default.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Permission {
-    /// `privileged: true`, of a container or of a hook.
-    Privileged,
-    /// `devices`, `device_cgroup_rules`, `gpus`.
-    Devices,
-    /// `cap_add` beyond Docker's default set.
-    Capabilities,
-    /// `cap_add: [NET_RAW]`; `Capabilities` allows it, too.
-    NetRaw,
-    /// `security_opt` that may take protection away.
-    SecurityOpt,
-    /// Mounting any host path, directly or through a volume's options or driver.
-    HostPaths,
-    /// A mount that exposes the Docker or containerd socket.
-    EngineSocket,
-    /// `pid: host`.
-    HostPid,
-    /// `ipc: host`.
-    HostIpc,
-    /// `uts: host`.
-    HostUts,
-    /// `userns_mode: host`.
-    HostUserns,
-    /// `cgroup: host`.
-    HostCgroup,
-    /// `network_mode: host`.
-    HostNetwork,
-}
+/// Files of every host that any container may read: its time zone and its trusted certificates.
+const PUBLIC_FILES: [&str; 4] =
+    ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/etc/ssl/certs/ca-certificates.crt"];
 
 /// A feature that older agents or Docker versions lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -81,6 +58,8 @@ pub enum Ability {
     ContainerKeys,
     /// The agent supports the fields added in State version 10: hooks, device requests, volume drivers.
     LaterContainerKeys,
+    /// The agent keeps shipped images, mounts uploads, fills volumes and expands placeholders.
+    Artifacts,
     /// The engine mounts a part of a volume: Docker Engine 26.0 (API 1.45).
     VolumeSubpath,
     /// The engine passes annotations to its runtime: Docker Engine 24.0 (API 1.43).
@@ -96,6 +75,10 @@ pub enum Ability {
 pub enum Lack {
     /// The missing permissions, each with the Compose setting that needs it.
     Permission(Vec<(Permission, String)>),
+    /// The same on a node that leaves the decision to the cluster's admin.
+    Grant(Vec<(Permission, String)>),
+    /// The same on a node that has excepted them from that.
+    Denied(Vec<(Permission, String)>),
     /// The node's Docker or agent is too old.
     Ability(Ability),
 }
@@ -103,26 +86,34 @@ pub enum Lack {
 /// The project's volumes by the manifest's names.
 pub type Volumes = BTreeMap<String, VolumeSpec>;
 
-/// Why a node with these features cannot run the container, if it cannot. `sockets` adds to `ENGINE_SOCKETS`.
+/// Why a node with these features cannot run the container of a project with these grants, if it cannot. `sockets` adds
+/// to `ENGINE_SOCKETS`.
 pub fn lack(
     container: &ContainerSpec,
     volumes: &Volumes,
     features: &BTreeSet<String>,
+    granted: &Grants,
     sockets: &[&str],
 ) -> Option<Lack> {
-    let has = |feature: &str| features.contains(feature);
-    let allows = |permission: Permission| {
-        has(permission.feature()) || permission == Permission::NetRaw && has(Permission::Capabilities.feature())
-    };
-    let denied: Vec<_> =
-        asks(container, volumes, sockets).into_iter().filter(|(permission, _)| !allows(*permission)).collect();
-    if !denied.is_empty() {
-        return Some(Lack::Permission(denied));
+    let policy = NodePolicy(features);
+    let mut missing = asks(container, volumes, sockets);
+    if !features.contains(Ability::Artifacts.feature()) {
+        // An older agent makes no exception for these.
+        let public = container.mounts.iter().filter_map(public_file);
+        public.for_each(|path| host_path(path, sockets, &mut missing));
     }
-    abilities(container, volumes).into_iter().find(|ability| !has(ability.feature())).map(Lack::Ability)
+    missing.retain(|(permission, _)| !policy.allows(*permission, granted));
+    if missing.iter().any(|(permission, _)| policy.denies(*permission)) {
+        missing.retain(|(permission, _)| policy.denies(*permission));
+        return Some(Lack::Denied(missing));
+    }
+    if let Some((first, _)) = missing.first() {
+        return Some(if policy.delegates(*first) { Lack::Grant(missing) } else { Lack::Permission(missing) });
+    }
+    abilities(container, volumes).into_iter().find(|ability| !features.contains(ability.feature())).map(Lack::Ability)
 }
 
-/// The permissions that the container needs, each with the Compose setting that needs it.
+/// The permissions that the container needs of its node, each with the Compose setting that needs it.
 pub fn asks(container: &ContainerSpec, volumes: &Volumes, sockets: &[&str]) -> Vec<(Permission, String)> {
     let mut asks = Vec::new();
     if container.isolation != Isolation::default() {
@@ -132,16 +123,22 @@ pub fn asks(container: &ContainerSpec, volumes: &Volumes, sockets: &[&str]) -> V
     if !container.isolation.privileged && hooks.any(|hook| hook.privileged) {
         asks.push((Permission::Privileged, "a privileged hook".to_owned()));
     }
-    for mount in &container.mounts {
+    for mount in container.mounts.iter().filter(|mount| public_file(mount).is_none()) {
         match &mount.source {
             MountSource::Bind { path, .. } => host_path(path, sockets, &mut asks),
             MountSource::Volume { name, .. } => {
                 volumes.get(name).into_iter().for_each(|v| volume(name, v, sockets, &mut asks));
             }
-            MountSource::Anonymous | MountSource::Image { .. } | MountSource::Tmpfs { .. } => {}
+            MountSource::Anonymous | MountSource::Image { .. } | MountSource::Tmpfs { .. } | MountSource::Upload(_) => {
+            }
         }
     }
     asks
+}
+
+fn public_file(mount: &Mount) -> Option<&str> {
+    let MountSource::Bind { path, propagation: None, .. } = &mount.source else { return None };
+    (mount.read_only && mount.selinux.is_none() && PUBLIC_FILES.contains(&path.trim_end_matches('/'))).then_some(path)
 }
 
 fn host_path(path: &str, sockets: &[&str], asks: &mut Vec<(Permission, String)>) {
@@ -261,6 +258,11 @@ fn abilities(container: &ContainerSpec, volumes: &Volumes) -> Vec<Ability> {
     if has_latest_keys(container, volumes) {
         abilities.push(Ability::LaterContainerKeys);
     }
+    let is_seeded = |mount: &Mount| mount.volume().and_then(|name| volumes.get(name)).is_some_and(|v| v.seed.is_some());
+    let has_placeholder = container.hostname.as_deref().is_some_and(crate::template::has_placeholder);
+    if has_placeholder || container.uploads().next().is_some() || container.mounts.iter().any(is_seeded) {
+        abilities.push(Ability::Artifacts);
+    }
     if container.mac_address.is_some() {
         abilities.push(Ability::MacAddress);
     }
@@ -283,7 +285,7 @@ fn has_latest_keys(c: &ContainerSpec, volumes: &Volumes) -> bool {
             volumes.get(name).is_some_and(|v| v.driver.is_some() || !v.driver_opts.is_empty())
         }
         MountSource::Image { .. } => true,
-        MountSource::Anonymous | MountSource::Bind { .. } | MountSource::Tmpfs { .. } => false,
+        MountSource::Anonymous | MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Upload(_) => false,
     };
     c.hooks != Hooks::default()
         || c.mac_address.is_some()
@@ -297,7 +299,9 @@ fn has_later_keys(c: &ContainerSpec) -> bool {
     let in_mount = |mount: &Mount| match &mount.source {
         MountSource::Volume { nocopy, subpath, .. } => *nocopy || subpath.is_some(),
         MountSource::Bind { propagation, .. } => propagation.is_some(),
-        MountSource::Anonymous | MountSource::Image { .. } | MountSource::Tmpfs { .. } => false,
+        MountSource::Anonymous | MountSource::Image { .. } | MountSource::Tmpfs { .. } | MountSource::Upload(_) => {
+            false
+        }
     };
     let plain = ContainerSpec::default();
     c.platform.is_some()
@@ -312,68 +316,6 @@ fn has_later_keys(c: &ContainerSpec) -> bool {
         || c.mounts.iter().any(in_mount)
 }
 
-// === impl Permission ===
-
-impl Permission {
-    /// All permissions, in the order used in help and documentation.
-    pub const ALL: [Permission; 13] = [
-        Permission::Privileged,
-        Permission::Devices,
-        Permission::Capabilities,
-        Permission::NetRaw,
-        Permission::SecurityOpt,
-        Permission::HostPaths,
-        Permission::EngineSocket,
-        Permission::HostPid,
-        Permission::HostIpc,
-        Permission::HostUts,
-        Permission::HostUserns,
-        Permission::HostCgroup,
-        Permission::HostNetwork,
-    ];
-
-    /// The permission's name in `--allow`.
-    pub fn word(self) -> &'static str {
-        // The feature name is `allow.` followed by the permission's name.
-        self.feature().trim_start_matches("allow.")
-    }
-
-    /// The feature that a node announces when it grants this permission.
-    pub fn feature(self) -> &'static str {
-        match self {
-            Permission::Privileged => "allow.privileged",
-            Permission::Devices => "allow.devices",
-            Permission::Capabilities => "allow.capabilities",
-            Permission::NetRaw => "allow.net-raw",
-            Permission::HostPaths => "allow.host-paths",
-            Permission::SecurityOpt => "allow.security-opt",
-            Permission::EngineSocket => "allow.engine-socket",
-            Permission::HostPid => "allow.host-pid",
-            Permission::HostIpc => "allow.host-ipc",
-            Permission::HostUts => "allow.host-uts",
-            Permission::HostUserns => "allow.host-userns",
-            Permission::HostCgroup => "allow.host-cgroup",
-            Permission::HostNetwork => "allow.host-network",
-        }
-    }
-}
-
-impl FromStr for Permission {
-    type Err = String;
-    fn from_str(text: &str) -> Result<Permission, String> {
-        Permission::ALL.into_iter().find(|p| p.word() == text).ok_or_else(|| {
-            let words: Vec<&str> = Permission::ALL.iter().map(|p| p.word()).collect();
-            format!("there is no permission `{text}`; choose from {}", words.join(", "))
-        })
-    }
-}
-
-impl fmt::Display for Permission {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
-    }
-}
-
 // === impl Ability ===
 
 impl Ability {
@@ -382,6 +324,7 @@ impl Ability {
         match self {
             Ability::ContainerKeys => "container-keys",
             Ability::LaterContainerKeys => "container-keys-10",
+            Ability::Artifacts => "artifacts",
             Ability::VolumeSubpath => "volume-subpath",
             Ability::Annotations => "annotations",
             Ability::MacAddress => "mac-address",
@@ -392,15 +335,28 @@ impl Ability {
 
 impl fmt::Display for Lack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let said = |asked: &[(Permission, String)]| {
+            let what = Vec::from_iter(asked.iter().map(|(_, what)| what.as_str())).join(" and ");
+            (what, words(&asked.iter().map(|(permission, _)| *permission).collect()))
+        };
         match self {
             Lack::Permission(asked) => {
-                let what: Vec<&str> = asked.iter().map(|(_, what)| what.as_str()).collect();
-                let words: BTreeSet<Permission> = asked.iter().map(|(permission, _)| *permission).collect();
-                let words: Vec<&str> = words.into_iter().map(Permission::word).collect();
-                write!(f, "it asks for {}, which the node does not allow; ", what.join(" and "))?;
-                write!(f, "start its agent, or `ctl dev`, with --allow {}", words.join(","))
+                let (what, words) = said(asked);
+                write!(f, "it asks for {what}, which the node does not allow; ")?;
+                write!(f, "start its agent, or `ctl dev`, with --allow {words}")
             }
-            Lack::Ability(Ability::ContainerKeys | Ability::LaterContainerKeys) => {
+            Lack::Grant(asked) => {
+                let (what, words) = said(asked);
+                write!(
+                    f,
+                    "it asks for {what}, which the project is not granted; an admin can apply it with --allow {words}"
+                )
+            }
+            Lack::Denied(asked) => {
+                let (what, words) = said(asked);
+                write!(f, "it asks for {what}, which the node's agent forbids with --deny {words}")
+            }
+            Lack::Ability(Ability::ContainerKeys | Ability::LaterContainerKeys | Ability::Artifacts) => {
                 write!(f, "its agent is too old and would ignore some of the container's settings; upgrade it")
             }
             Lack::Ability(Ability::VolumeSubpath) => {

@@ -21,7 +21,7 @@ fn bound(path: &str) -> ContainerSpec {
 
 /// Of a container without volumes.
 fn lack(container: &ContainerSpec, features: &BTreeSet<String>, sockets: &[&str]) -> Option<Lack> {
-    super::lack(container, &Volumes::new(), features, sockets)
+    super::lack(container, &Volumes::new(), features, &Grants::new(), sockets)
 }
 
 fn permissions(container: &ContainerSpec) -> Vec<Permission> {

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use super::is_default;
-use super::{Hooks, Isolation, Kernel};
+use super::{Hooks, Isolation, Kernel, Upload};
 use crate::id::BlobDigest;
 
 /// The part of a service spec that cannot change without recreating the container. Compared by hash.
@@ -303,7 +303,7 @@ fn is_below(path: &str, directories: &[&str]) -> bool {
 }
 
 /// Guesses whether a path is a file. If it is missing, Docker would create a directory there and break the program.
-fn is_file(path: &str) -> bool {
+pub fn is_file(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or_default();
     let ending = name.rsplit_once('.').map(|(_, ending)| ending.to_ascii_lowercase());
     FILES.contains(&name) || ending.is_some_and(|ending| FILE_ENDINGS.contains(&ending.as_str()))
@@ -368,6 +368,8 @@ pub enum MountSource {
         #[serde(default, skip_serializing_if = "is_default")]
         subpath: Option<String>,
     },
+    /// A file or directory that ctl has uploaded. Each task has a copy of its own, which ends with it.
+    Upload(Upload),
     Tmpfs {
         /// Limit in bytes; `None`: half of memory.
         size_bytes: Option<u64>,
@@ -418,8 +420,17 @@ impl ContainerSpec {
             MountSource::Volume { name, .. } => Some(format!("volume `{name}`")),
             MountSource::Anonymous => Some(format!("the volume at `{}`", m.target)),
             MountSource::Bind { .. } => m.data_path().map(|path| format!("`{path}` on its host")),
-            MountSource::Tmpfs { .. } | MountSource::Image { .. } => None,
+            MountSource::Tmpfs { .. } | MountSource::Image { .. } | MountSource::Upload(_) => None,
         })
+    }
+
+    pub fn uploads(&self) -> impl Iterator<Item = &Upload> {
+        self.mounts.iter().filter_map(|m| if let MountSource::Upload(upload) = &m.source { Some(upload) } else { None })
+    }
+
+    /// Whether its host name or environment has one of Swarm's placeholders.
+    pub fn has_placeholders(&self) -> bool {
+        self.hostname.iter().chain(self.environment.values()).any(|text| crate::template::has_placeholder(text))
     }
 
     /// 16 hexadecimal digits that differ when a new container is needed.

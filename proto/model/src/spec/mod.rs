@@ -11,6 +11,7 @@ mod isolation;
 mod kernel;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
+mod upload;
 mod versions;
 
 use serde::{Deserialize, Serialize};
@@ -25,12 +26,13 @@ use crate::route::Route;
 pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
-    is_configuration,
+    is_configuration, is_file,
 };
 pub use failover::{Failover, OnLost};
 pub use hooks::{Hook, Hooks};
 pub use isolation::{Device, DeviceRequest, Isolation, Namespace};
 pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
+pub use upload::{Directory, DirectoryMode, Upload};
 
 /// The version of State that knows services which are complete once they end by themselves.
 const COMPLETES: u32 = 10;
@@ -48,9 +50,18 @@ pub struct ProjectSpec {
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// Its networks' names, `default` among them when a service uses it.
     pub networks: BTreeSet<String>,
+    /// What was decided for the Compose file's relative paths, by paths such as `./data`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub directories: BTreeMap<String, Directory>,
 }
 
 impl ProjectSpec {
+    /// What its volumes are created with, including those that no service mounts now.
+    pub fn seeds(&self) -> impl Iterator<Item = &Upload> {
+        let remembered = self.directories.values().flat_map(|directory| &directory.seed);
+        self.volumes.values().flat_map(|volume| &volume.seed).chain(remembered)
+    }
+
     /// The State version that it needs; `None` if every release can read it.
     pub fn version(&self) -> Option<u32> {
         versions::needed(self)
@@ -134,11 +145,14 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// The configs and secrets that it uses, with their names.
+    /// The configs, secrets and sealed uploads that it uses, with their names.
     pub fn blobs(&self) -> impl Iterator<Item = (BlobKind, &str, BlobDigest)> {
         let files = self.container.files.iter().map(|file| (file.kind, file.name.as_str(), file.digest.clone()));
         let secrets = self.routes.iter().flat_map(|route| &route.certificate);
-        files.chain(secrets.map(|secret| (BlobKind::Secret, secret.name.as_str(), BlobDigest(secret.digest.clone()))))
+        let uploads = self.container.uploads().filter_map(|u| Some((BlobKind::Secret, u.name.as_str(), u.blob()?)));
+        files
+            .chain(uploads)
+            .chain(secrets.map(|secret| (BlobKind::Secret, secret.name.as_str(), BlobDigest(secret.digest.clone()))))
     }
 
     /// Whether `shared_storage` names a volume's key, or a host path or a directory above it.
@@ -499,6 +513,9 @@ pub struct VolumeSpec {
     /// The driver's options; of `local` what is mounted (`type`, `device`, `o`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub driver_opts: BTreeMap<String, String>,
+    /// What a node puts into the volume when it creates it. An existing volume is never touched.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub seed: Option<Upload>,
 }
 
 impl VolumeSpec {

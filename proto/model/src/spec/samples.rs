@@ -44,6 +44,7 @@ pub fn container() -> ContainerSpec {
                 read_only: true,
                 selinux: Some(Relabel::Private),
             },
+            Mount { source: MountSource::Upload(upload()), target: "/u".to_owned(), read_only: true, selinux: None },
             Mount {
                 source: MountSource::Image { reference: "shop/assets:1".to_owned(), subpath: text("static") },
                 target: "/c".to_owned(),
@@ -197,6 +198,7 @@ pub fn volume() -> VolumeSpec {
         external: true,
         labels: pairs("keep", "yes"),
         driver: text("local"),
+        seed: Some(upload()),
         driver_opts: pairs("type", "nfs"),
     }
 }
@@ -284,5 +286,15 @@ pub fn project() -> ProjectSpec {
         services: BTreeMap::from([("web".parse().expect("name"), service())]),
         volumes: BTreeMap::from([("db".to_owned(), volume())]),
         networks: ["back".to_owned(), "front".to_owned()].into(),
+        directories: BTreeMap::from([("./data".to_owned(), directory())]),
     }
+}
+
+fn upload() -> Upload {
+    Upload { name: "./data".to_owned(), digest: "d".repeat(64) }
+}
+
+fn directory() -> Directory {
+    let (fingerprint, path, node) = ("f".to_owned(), "/srv/shop/data".to_owned(), "pi".to_owned());
+    Directory { mode: DirectoryMode::Fill, fingerprint, seed: Some(upload()), path, node }
 }

@@ -13,6 +13,7 @@ pub(super) const UNLESS_STOPPED: u32 = 11;
 
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
 const ADDED: &[(&str, u32)] = &[
+    ("directories", 11),
     ("services.*.connectivity", 10),
     ("services.*.container.hooks", 10),
     ("services.*.container.image_digest", 10),
@@ -22,6 +23,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.container.mac_address", 10),
     ("services.*.container.mounts.selinux", 10),
     ("services.*.container.mounts.source.image", 10),
+    ("services.*.container.mounts.source.upload", 11),
     ("services.*.container.no_init", 10),
     ("services.*.container.unset_environment", 10),
     ("services.*.depends_on.*.restart", 10),
@@ -36,6 +38,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.shared_storage", 11),
     ("volumes.*.driver", 10),
     ("volumes.*.driver_opts", 10),
+    ("volumes.*.seed", 11),
 ];
 
 /// `None` if every release can read the spec.
@@ -66,7 +69,7 @@ mod tests {
     fn samples() -> Vec<ProjectSpec> {
         let whole = project();
         let with = |restart: RestartPolicy, health: HealthSpec| {
-            let mut spec = whole.clone();
+            let mut spec = ProjectSpec { directories: Default::default(), ..whole.clone() };
             for volume in spec.volumes.values_mut() {
                 *volume = super::super::VolumeSpec { labels: volume.labels.clone(), ..Default::default() };
             }
@@ -134,6 +137,7 @@ mod tests {
             include_str!("hooks.rs"),
             include_str!("isolation.rs"),
             include_str!("kernel.rs"),
+            include_str!("upload.rs"),
         ];
         let declared: Vec<&str> = sources.iter().flat_map(|text| fields(text)).collect();
         assert!(declared.len() > 100, "only {} fields were found", declared.len());

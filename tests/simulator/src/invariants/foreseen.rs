@@ -59,5 +59,6 @@ fn everywhere(state: &State) -> ProjectSpec {
         services: BTreeMap::from([("all".parse().expect("a name"), service)]),
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
+        directories: Default::default(),
     }
 }

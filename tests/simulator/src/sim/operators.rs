@@ -199,8 +199,13 @@ impl World {
     }
 
     fn new_project(&mut self, name: ProjectName) -> ProjectSpec {
-        let mut spec =
-            ProjectSpec { name, services: BTreeMap::new(), volumes: BTreeMap::new(), networks: BTreeSet::new() };
+        let mut spec = ProjectSpec {
+            name,
+            services: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            networks: BTreeSet::new(),
+            directories: Default::default(),
+        };
         let count = self.rng.range(1, 4) as usize;
         for at in 0..count {
             let service = self.new_service(&mut spec, at);

@@ -20,7 +20,7 @@ fn uptimes(host: &Host) -> Vec<f64> {
 
 #[test]
 fn the_old_container_has_ended_before_the_new_one_begins() {
-    let cluster = three_servers(Engines::ContainerdStore);
+    let cluster = three_servers(Engines::Mixed);
     let script = "while true; do cat /proc/uptime; sleep 0.02; done";
     cluster.hosts[0]
         .apply(&project("p", &[service("one", script, "    x-wherry: {on_lost: fence, lost_after: 5s}\n")]));

@@ -42,7 +42,7 @@ fn lose_agent(host: &Host, is_lost: impl FnMut() -> bool) {
 
 #[test]
 fn three_hosts_are_one_network_under_the_rules_of_every_docker() {
-    let cluster = Cluster::of(3, Engines::ContainerdStore);
+    let cluster = Cluster::of(3, Engines::Mixed);
     let (hosts, outside) = (&cluster.hosts, &cluster.switch);
     let services = [
         idle("web", "deploy: {mode: global} | networks: [front, back]"),

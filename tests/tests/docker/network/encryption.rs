@@ -104,7 +104,7 @@ fn a_node_that_asks_for_encryption_sends_and_gets_nothing_in_the_clear() {
 
 #[test]
 fn one_end_behind_nat_works_and_two_say_so() {
-    let cluster = Cluster::wired(3, Engines::ContainerdStore);
+    let cluster = Cluster::wired(3, Engines::Mixed);
     let hosts = &cluster.hosts;
     cluster.switch.sh(
         "ip link set port0 nomaster; ip addr add 172.31.0.254/24 dev port0; echo 1 >/proc/sys/net/ipv4/ip_forward

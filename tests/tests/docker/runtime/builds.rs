@@ -1,8 +1,8 @@
 //! Images built by the engine.
 
-use crate::runtime::lab::{DOCKERFILE, Lab, build, context, docker, images};
+use crate::runtime::lab::{DOCKERFILE, Lab, build, built, context, docker, images};
 use agent::runtime::ContainerRuntime;
-use agent::runtime::build::{BuildError, BuildLine, build_image};
+use builder::{BuildError, BuildLine};
 use proto::build::{BuildContext, BuildSecret, BuildSpec, Dockerfile};
 use std::collections::BTreeMap;
 
@@ -48,8 +48,8 @@ RUN --mount=type=cache,target=/cache wc -l < /cache/runs >> /word
     };
     let mut lines = Vec::new();
     let alone = images();
-    let id = build_image(&lab.runtime, request(true), |line| lines.push(line)).await.unwrap();
-    let again = build_image(&lab.runtime, request(false), |_| ()).await.unwrap();
+    let id = built(&lab.runtime, &request(true), &mut |line| lines.push(line)).await.unwrap();
+    let again = built(&lab.runtime, &request(false), &mut |_| ()).await.unwrap();
     drop(alone);
     assert_eq!(again, id, "nothing changed, so nothing is another image");
     for tag in ["built", "too"] {

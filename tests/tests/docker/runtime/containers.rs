@@ -386,8 +386,9 @@ async fn what_is_missing_is_named() {
 async fn an_image_that_is_not_to_be_had() {
     let lab = Lab::new().await;
     let reference = "registry.invalid/wherry/none:1";
-    let pull =
-        timeout(PATIENCE, lab.runtime.pull(reference, None)).await.expect("a name that does not resolve fails soon");
+    let pull = timeout(PATIENCE, lab.runtime.pull(reference, None, &Default::default()))
+        .await
+        .expect("a name that does not resolve fails soon");
     match pull.unwrap_err() {
         RuntimeError::Pull { image, cause } => {
             assert_eq!(image, reference);

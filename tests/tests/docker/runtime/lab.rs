@@ -1,13 +1,14 @@
 //! A cluster of its own on the real engine for one test: image, network, containers; all gone when it is dropped.
 
-use agent::runtime::build::{BuildError, build_image};
 use agent::runtime::docker::{DEFAULT_ENDPOINT, DockerRuntime};
 use agent::runtime::{Container, ContainerRuntime, ContainerState, CreateRequest, Identity, RuntimeError};
+use builder::{BuildError, BuildLine, build_image};
 use proto::assignment::{Assignment, Desired, NodeNetwork};
 use proto::build::{BuildContext, BuildSpec};
 use proto::id::{ClusterId, NodeId, ServiceKey, Slot, TaskId};
 use proto::revision::Epoch;
 use proto::spec::{ContainerSpec, HealthSpec, RestartPolicy};
+use shipping::engine::Engine;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr};
@@ -72,7 +73,17 @@ pub async fn build(runtime: &DockerRuntime, context: &Path, tag: &str) -> Result
         tags: vec![tag.to_owned()],
         ..BuildSpec::default()
     };
-    build_image(runtime, request, |_| ()).await
+    built(runtime, &request, &mut |_| ()).await
+}
+
+/// Builds, and returns the id of the image.
+pub async fn built(
+    runtime: &DockerRuntime,
+    request: &BuildSpec,
+    progress: &mut (dyn FnMut(BuildLine) + Send),
+) -> Result<String, BuildError> {
+    build_image(&Engine::at(&endpoint()), request, None, progress).await?;
+    Ok(runtime.image(&request.tags[0]).await.unwrap().expect("the image has its tag").id)
 }
 
 impl Lab {
@@ -160,6 +171,8 @@ impl Lab {
                 fenced: false,
                 depends_on: Default::default(),
                 data_checks: Vec::new(),
+                granted: Default::default(),
+                node_name: Default::default(),
             },
             image_id: String::new(),
         }

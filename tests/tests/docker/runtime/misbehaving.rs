@@ -26,7 +26,6 @@ fn quick(engine: &StrangeEngine) -> DockerRuntime {
         remove: short,
         registry: short,
         pull_silence: short,
-        build_silence: short,
     };
     DockerRuntime::with_deadlines(&engine.endpoint(), deadlines)
 }
@@ -38,7 +37,7 @@ async fn outcomes(runtime: &DockerRuntime) -> Vec<(&'static str, Option<RuntimeE
         vec![
             ("info", runtime.info().await.err()),
             ("image", runtime.image("a").await.err()),
-            ("pull", runtime.pull("a", None).await.err()),
+            ("pull", runtime.pull("a", None, &Default::default()).await.err()),
             ("start", runtime.start(id).await.err()),
             ("stop", runtime.stop(id, 50).await.err()),
             ("remove", runtime.remove(id).await.err()),

@@ -17,7 +17,7 @@ use tests::docker::laptop::{IDLE, Laptop, far};
 
 #[test]
 fn an_operator_reaches_into_tasks_on_another_host() {
-    let laptop = Laptop::beside_two_hosts(Engines::ContainerdStore);
+    let laptop = Laptop::beside_two_hosts(Engines::Mixed);
     laptop.apply(&[
         far("web", IDLE, "tmpfs: [/scratch]"),
         far(

@@ -269,6 +269,7 @@ fn state() -> State {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        routes: Default::default(),
     };
     for command in [
         Command::Bootstrap { cluster: ClusterId(7), ranges },

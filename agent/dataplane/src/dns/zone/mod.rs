@@ -179,11 +179,17 @@ impl Zone {
             let (at, slot) = names.find_container(project, labels)?;
             Some(self.visible(at, asker)?.slot(slot))
         };
+        let of_stack = |names: &Names| {
+            let (at, before) = names.find_of_stack(project, labels)?;
+            let found = self.visible(at, asker)?.find(&labels[..before], asker);
+            (!matches!(found, NameMeaning::Nothing)).then_some(found)
+        };
         let own = asker.map(|asker| asker.service).filter(|service| &*service.project == project);
         let mut shared = own.iter().flat_map(|own| &own.networks).filter_map(|name| self.networks.get(name));
         own.and_then(|own| service(&own.links))
             .or_else(|| service(names))
             .or_else(|| container(names))
+            .or_else(|| of_stack(names))
             .or_else(|| shared.find_map(|on| service(&on.services).or_else(|| container(&on.containers))))
             .unwrap_or(NameMeaning::Nothing)
     }

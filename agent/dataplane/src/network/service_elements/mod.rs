@@ -31,6 +31,8 @@ pub struct ServiceElements {
     pub(super) members: BTreeMap<String, Elements>,
     /// Other nodes' tasks that are not on `OPEN_NETWORK`.
     pub(super) separated: Elements,
+    /// The services that have an address outside the cluster's range.
+    pub(super) with_fixed_addresses: BTreeSet<ServiceKey>,
     targets: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
     // What they were worked out from.
     table: Arc<EndpointTable>,
@@ -48,6 +50,12 @@ impl ServiceElements {
             for service in changed.iter().filter_map(|key| table.services.get(*key)) {
                 self.set_membership(service, plan.node, is_member);
             }
+        }
+        for key in &changed {
+            match plan.table.services.get(*key).is_some_and(|service| !service.network.fixed_addresses.is_empty()) {
+                true => self.with_fixed_addresses.insert((*key).clone()),
+                false => self.with_fixed_addresses.remove(*key),
+            };
         }
         let was_local = std::mem::replace(&mut self.local, zone.local_services().clone());
         let mut stale: BTreeSet<&ServiceKey> =
@@ -69,8 +77,24 @@ impl ServiceElements {
         before.iter().any(|(address, targets)| targets.iter().any(|target| !self.leads_to(*address, *target)))
     }
 
+    /// Where a service address leads, sorted.
+    pub(super) fn targets(&self, address: Ipv4Addr) -> &[Ipv4Addr] {
+        self.targets.get(&address).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether `dialled` is an address of services, and leads to `endpoint` no longer.
+    pub(super) fn is_stale(&self, range: Cidr, dialled: Ipv4Addr, endpoint: Ipv4Addr) -> bool {
+        if range.contains(dialled) {
+            return !self.leads_to(dialled, endpoint);
+        }
+        let networks = self.with_fixed_addresses.iter().filter_map(|key| Some(&self.table.services.get(key)?.network));
+        let meant = networks.filter(|network| network.fixed_addresses.values().any(|fixed| *fixed == dialled));
+        let mut addresses = meant.filter_map(|network| network.address).peekable();
+        addresses.peek().is_some() && !addresses.any(|address| self.leads_to(address, endpoint))
+    }
+
     pub(super) fn leads_to(&self, address: Ipv4Addr, endpoint: Ipv4Addr) -> bool {
-        self.targets.get(&address).is_some_and(|targets| targets.binary_search(&endpoint).is_ok())
+        self.targets(address).binary_search(&endpoint).is_ok()
     }
 
     fn insert(&mut self, address: Ipv4Addr, mut targets: Vec<Ipv4Addr>, expects_endpoint: bool) {

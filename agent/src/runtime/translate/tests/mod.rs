@@ -52,6 +52,8 @@ fn request(container: ContainerSpec) -> CreateRequest {
             fenced: false,
             depends_on: Default::default(),
             data_checks: Vec::new(),
+            granted: Default::default(),
+            node_name: Default::default(),
         },
         image_id: String::new(),
     }

@@ -4,7 +4,7 @@
 
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::inventory::{ComposeContainer, Inventory, describe, is_generated_name, is_path, leaving_by_hand};
-use proto_model::spec::{ProjectSpec, ServiceSpec, is_configuration};
+use proto_model::spec::{Mount, MountSource, ProjectSpec, ServiceSpec, is_configuration};
 
 use super::needs::Wanted;
 use crate::admission::problem;
@@ -79,8 +79,12 @@ fn other_mounts(spec: &ProjectSpec, container: &ComposeContainer, host: &str) ->
         };
         let message =
             format!("under Docker Compose it has {} at {path}, but this file mounts {ours} there", describe(theirs));
+        let relative = match spec.directories.is_empty() {
+            true => String::new(),
+            false => format!(" (for a relative path, run ctl in the project's directory on {host})"),
+        };
         let hint = format!(
-            "use the same path, or `name:`, as Compose on {host}; if the change is intended, first remove Compose's \
+            "use the same path, or `name:`, as Compose on {host}{relative}; if the change is intended, first remove Compose's \
              containers there with `docker compose down`, which keeps named volumes"
         );
         Some(problem(&format!("services.{name}.volumes"), &message, &hint))
@@ -89,7 +93,11 @@ fn other_mounts(spec: &ProjectSpec, container: &ComposeContainer, host: &str) ->
 }
 
 fn is_file_of(service: &ServiceSpec, target: &str) -> bool {
-    target.starts_with("/run/secrets/") || service.container.files.iter().any(|file| file.target == target)
+    // What a container could write into an upload is lost with it, so only a read-only one can replace a host path.
+    let is_upload = |mount: &Mount| matches!(mount.source, MountSource::Upload(_)) && mount.read_only;
+    target.starts_with("/run/secrets/")
+        || service.container.files.iter().any(|file| file.target == target)
+        || service.container.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target && is_upload(mount))
 }
 
 /// The cluster has used another node's copy before, and would again.

@@ -149,7 +149,13 @@ fn follow_volumes(state: &mut State, key: &ServiceKey) {
 /// Records the project's services as a release, unless the present one says the same.
 fn record_release(state: &mut State, name: ProjectName) {
     let present = state.project(&name).cloned();
-    let empty = ProjectSpec { name, services: BTreeMap::new(), volumes: BTreeMap::new(), networks: BTreeSet::new() };
+    let empty = ProjectSpec {
+        name,
+        services: BTreeMap::new(),
+        volumes: BTreeMap::new(),
+        networks: BTreeSet::new(),
+        directories: BTreeMap::new(),
+    };
     let mut spec = present.as_ref().map_or(empty, |project| (**project.spec()).clone());
     for service in state.services_of(&spec.name).filter(|service| !service.removing && !service.is_one_off()) {
         spec.services.insert(service.key.service.clone(), (*service.spec).clone());

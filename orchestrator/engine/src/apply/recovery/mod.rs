@@ -117,6 +117,7 @@ fn replace_servers(state: &mut State, id: ServerId) {
 /// Forgets the secrets, the CA, and everybody whom it certified. The nodes may enrol again.
 fn drop_sealed(state: &mut State) {
     state.blobs = only(&state.blobs, |blob| blob.content.key_id().is_none());
+    super::project_settings::forget_sealed(state);
     (state.authority, state.sealing) = (None, Arc::default());
     state.gateway = Arc::new(GatewayState { settings: state.gateway.settings.clone(), ..GatewayState::default() });
     state.identities.clear();

@@ -26,7 +26,13 @@ pub fn path(rng: &mut Rng, project: &str) -> String {
 }
 
 pub fn new_file(rng: &mut Rng, name: ProjectName) -> ProjectSpec {
-    let mut file = ProjectSpec { name, services: BTreeMap::new(), volumes: BTreeMap::new(), networks: BTreeSet::new() };
+    let mut file = ProjectSpec {
+        name,
+        services: BTreeMap::new(),
+        volumes: BTreeMap::new(),
+        networks: BTreeSet::new(),
+        directories: Default::default(),
+    };
     for service in &SERVICES[..rng.range(1, 3) as usize] {
         let container = Arc::new(ContainerSpec { image: "app:0".to_owned(), ..ContainerSpec::default() });
         let mut spec = ServiceSpec { container, drain_ms: rng.range(0, 2) * 1_000, ..ServiceSpec::default() };

@@ -1,0 +1,70 @@
+//! The images and directories that this node keeps for projects, and how tasks get them.
+//!
+//! `store` has the files. `images` moves them into and out of the engine, `uploads` unpacks directories for tasks and
+//! volumes, and `collection` removes what no release uses. Layers arrive and leave through `streams/artifacts`.
+
+pub mod collection;
+pub mod images;
+pub mod store;
+mod uploads;
+
+use proto::artifact::Manifest;
+use proto::id::ProjectName;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use crate::files::BlobSource;
+use crate::runtime::ContainerRuntime;
+use store::Store;
+
+type Turn = tokio::sync::Mutex<()>;
+
+/// Gets tasks the artifacts that they use.
+#[derive(Debug, Clone)]
+pub struct Artifacts {
+    data_dir: PathBuf,
+    runtime: Arc<dyn ContainerRuntime>,
+    source: Arc<dyn BlobSource>,
+    /// So that replicas which start together load an image, or fill a volume, once.
+    turns: Arc<Mutex<BTreeMap<String, Weak<Turn>>>>,
+}
+
+impl Artifacts {
+    pub fn new(data_dir: &Path, runtime: Arc<dyn ContainerRuntime>, source: Arc<dyn BlobSource>) -> Artifacts {
+        Artifacts { data_dir: data_dir.to_owned(), runtime, source, turns: Arc::default() }
+    }
+
+    async fn turn(&self, subject: &str) -> tokio::sync::OwnedMutexGuard<()> {
+        let turn = {
+            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+            turns.retain(|_, turn| turn.strong_count() > 0);
+            let turn = turns.get(subject).and_then(Weak::upgrade).unwrap_or_default();
+            turns.insert(subject.to_owned(), Arc::downgrade(&turn));
+            turn
+        };
+        turn.lock_owned().await
+    }
+
+    /// An artifact with all its layers on this node. It needs no server if it has been here before.
+    async fn fetched(&self, project: &ProjectName, id: &str) -> Result<(Store, Manifest), String> {
+        let store = Store::of(&self.data_dir, project);
+        if store.whole(id).is_none() {
+            self.source.fetch_artifact(project, id).await?;
+        }
+        let manifest = store.whole(id).ok_or("it has not arrived whole")?;
+        Ok((store, manifest))
+    }
+
+    /// Loads a shipped image into the engine, as `artifact::local_name`.
+    pub async fn load_image(&self, project: &ProjectName, id: &str) -> Result<(), String> {
+        let engine = self.runtime.engine().ok_or("no node has it")?;
+        let name = proto::artifact::local_name(project, id);
+        let _turn = self.turn(&name).await;
+        if engine.image(&name).await.is_ok_and(|image| image.is_some()) {
+            return Ok(());
+        }
+        let (store, manifest) = self.fetched(project, id).await?;
+        images::load(&engine, &store, &manifest).await
+    }
+}

@@ -1,0 +1,122 @@
+//! Serves the streams by which layers arrive and leave, images are pulled ahead of a release, and ctl builds here.
+
+use futures_util::TryStreamExt;
+use proto::convert::checked_manifest;
+use proto::needs::{NodePolicy, Permission};
+use proto::streams::{CHUNK_BYTES, Input, Output};
+use proto::v1;
+use shipping::chunks::{self, blocking};
+use shipping::engine::{BuildSession, Engine};
+use tokio::io::AsyncWriteExt;
+use tokio_util::io::ReaderStream;
+
+use super::{Inputs, Outputs, StreamError, Streams, problem};
+use crate::artifacts::images;
+use crate::artifacts::store::Store;
+use crate::images::garbage_collection::OwnImages;
+
+impl Streams {
+    fn store(&self, project: &str) -> Result<Store, StreamError> {
+        Ok(Store::of(&self.data_dir, &project.parse().map_err(|error| problem(format!("{error}")))?))
+    }
+
+    fn engine(&self) -> Result<Engine, StreamError> {
+        self.runtime.engine().ok_or_else(|| problem("this node's images are simulated"))
+    }
+
+    /// Says which layers it lacks, and confirms each with `eof` once it is on disk.
+    pub(super) async fn put_artifact(
+        &self,
+        put: v1::PutArtifactAction,
+        inputs: &mut Inputs,
+        outputs: &Outputs,
+    ) -> Result<(), StreamError> {
+        let store = self.store(&put.project)?;
+        let manifest = checked_manifest(put.manifest).map_err(|error| problem(error.to_string()))?;
+        let layers = store.lacking(&manifest);
+        if !layers.is_empty() {
+            let bytes = layers.iter().filter_map(|layer| put.sizes.get(layer)).fold(0, |sum, n| n.saturating_add(sum));
+            shipping::layer::require_room(&std::fs::File::open(store.dir()?)?, bytes)?;
+        }
+        outputs.send(Output::Ready(v1::StreamReady { layers: layers.clone(), ..Default::default() })).await?;
+        for digest in layers {
+            let ((sender, mut reader), store) = (chunks::reader(), store.clone());
+            let stored = async { Ok(blocking(move || store.put_layer(&digest, &mut reader)).await?) };
+            let received = async {
+                let sender = sender;
+                while let Input::Data(data) = inputs.next().await? {
+                    // If the writer has ended, its result tells why.
+                    let _ = sender.send(data).await;
+                }
+                Ok::<(), StreamError>(())
+            };
+            tokio::try_join!(stored, received)?;
+            outputs.send(Output::Eof(true)).await?;
+        }
+        Ok(blocking(move || store.put_manifest(&manifest)).await?)
+    }
+
+    pub(super) async fn read_layer(&self, read: v1::ReadLayerAction, outputs: &Outputs) -> Result<(), StreamError> {
+        let store = self.store(&read.project)?;
+        if read.verify {
+            return Ok(blocking(move || store.verify(&read.digest)).await?);
+        }
+        let mut parts =
+            ReaderStream::with_capacity(tokio::fs::File::from(store.compressed(&read.digest)?), CHUNK_BYTES);
+        while let Some(data) = parts.try_next().await? {
+            outputs.send(Output::Data(data)).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn import(&self, import: v1::ImportAction, outputs: &Outputs) -> Result<(), StreamError> {
+        let (engine, store) = (self.engine()?, self.store(&import.project)?);
+        match images::import(&engine, &store, &import.reference, &import.name).await.map_err(problem)? {
+            Some(manifest) => outputs.send(Output::Manifest((&manifest).into())).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(super) async fn pull(&self, pull: v1::PullAction) -> Result<(), StreamError> {
+        let before = self.runtime.images().await;
+        self.runtime.pull(&pull.image, pull.platform.as_deref(), &pull.access.unwrap_or_default().into()).await?;
+        if let Some(image) = self.runtime.image(&pull.image).await? {
+            OwnImages::of(&self.data_dir).note_new(&image.id, before);
+        }
+        Ok(())
+    }
+
+    /// Relays one connection to the engine's BuildKit. The server has checked the project's grant.
+    pub(super) async fn build(
+        &self,
+        build: v1::BuildAction,
+        inputs: &mut Inputs,
+        outputs: &Outputs,
+    ) -> Result<(), StreamError> {
+        let features = self.runtime.info().await?.features;
+        if !NodePolicy(&features).allows(Permission::Build, &[Permission::Build].into()) {
+            return Err(problem("the node allows no builds; start its agent with --allow build"));
+        }
+        let session = build.session.map(|s| BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
+        let stream = self.engine()?.buildkit(session.as_ref()).await.map_err(|error| problem(error.to_string()))?;
+        outputs.send(Output::Ready(v1::StreamReady::default())).await?;
+        let (reader, mut writer) = stream.into_split();
+        let to_engine = async {
+            while let Input::Data(data) = inputs.next().await? {
+                writer.write_all(&data).await?;
+            }
+            Ok(())
+        };
+        let from_engine = async {
+            let mut parts = ReaderStream::with_capacity(reader, CHUNK_BYTES);
+            while let Some(data) = parts.try_next().await? {
+                outputs.send(Output::Data(data)).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            ended = to_engine => ended,
+            ended = from_engine => ended,
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Gets a task its images: from the engine, from other nodes, or from a registry.
+
+use proto::assignment::Assignment;
+use proto::cause::NOT_SHIPPED;
+use proto::spec::{MountSource, PullPolicy};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+use super::step_failure::step_failure;
+use crate::artifacts::Artifacts;
+use crate::engine::StepFailure;
+use crate::files::BlobSource;
+use crate::images::{self, garbage_collection::OwnImages};
+use crate::runtime::translate::image_reference;
+use crate::runtime::{ContainerRuntime, ImageInfo, RuntimeError};
+
+/// Images pulled or loaded at once.
+const AT_ONCE: usize = 3;
+
+#[derive(Debug, Clone)]
+pub struct ImageSource {
+    runtime: Arc<dyn ContainerRuntime>,
+    cluster: Arc<dyn BlobSource>,
+    artifacts: Artifacts,
+    own: OwnImages,
+    turns: Arc<Semaphore>,
+}
+
+impl ImageSource {
+    pub fn new(
+        runtime: Arc<dyn ContainerRuntime>,
+        cluster: Arc<dyn BlobSource>,
+        artifacts: Artifacts,
+        own: OwnImages,
+    ) -> ImageSource {
+        ImageSource { runtime, cluster, artifacts, own, turns: Arc::new(Semaphore::new(AT_ONCE)) }
+    }
+
+    /// The task's own image. Those that it mounts are in the engine afterwards, too. It is safe to abandon.
+    pub async fn get(&self, task: &Assignment, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
+        let image = self.own_image(task, policy).await?;
+        self.mounted_images(task).await.map_err(|error| step_failure(&error))?;
+        Ok(image)
+    }
+
+    async fn own_image(&self, task: &Assignment, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
+        let (project, spec, failed) = (&task.service.project, &*task.container, |error| step_failure(&error));
+        let reference = &*image_reference(spec);
+        match (images::find(&*self.runtime, project, spec).await.map_err(failed)?, policy) {
+            (Some(image), PullPolicy::Missing | PullPolicy::Never) => return Ok(image),
+            // The image was pinned for this release, and the registry was consulted then.
+            (Some(image), PullPolicy::Always) if spec.has_fixed_image() => return Ok(image),
+            (None, PullPolicy::Never) if spec.image_id.is_empty() => {
+                let why =
+                    format!("image `{reference}` is not on this node and `pull_policy: never` forbids pulling it");
+                return Err(StepFailure::Fetch(why));
+            }
+            _ => {}
+        }
+        // Check permissions first, to avoid a useless transfer.
+        self.runtime.admits(spec, &task.granted).await.map_err(failed)?;
+        if spec.image_id.is_empty() {
+            self.pull(task, &spec.image, reference, spec.platform.as_deref()).await.map_err(failed)?;
+        } else {
+            let _turn = self.turns.acquire().await;
+            let remedy = "`ctl apply` sends it again from a machine that has it";
+            let lacking = |why| StepFailure::Fetch(format!("image `{}` {NOT_SHIPPED}: {why}; {remedy}", spec.image));
+            self.artifacts.load_image(project, &spec.image_id).await.map_err(lacking)?;
+        }
+        if !spec.image_digest.is_empty() {
+            // The tag is cosmetic; the digest decides which image runs.
+            let _ = self.runtime.name_image(reference, &spec.image).await;
+        }
+        let gone = || {
+            StepFailure::Fetch(format!(
+                "image `{reference}` is missing after it was fetched, or is for another platform"
+            ))
+        };
+        images::find(&*self.runtime, project, spec).await.map_err(failed)?.ok_or_else(gone)
+    }
+
+    /// Pulls missing images for `type: image` mounts, which Docker does not pull itself.
+    async fn mounted_images(&self, task: &Assignment) -> Result<(), RuntimeError> {
+        for mount in &task.container.mounts {
+            let MountSource::Image { reference, .. } = &mount.source else { continue };
+            match self.runtime.image(reference).await? {
+                None => self.pull(task, reference, reference, None).await?,
+                Some(image) if proto::artifact::belongs_to_others(&image.names, &task.service.project) => {
+                    return Err(RuntimeError::NotFound { what: format!("image `{reference}`") });
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// `name` is what the task's spec says, and `reference` what that is pinned to.
+    async fn pull(
+        &self,
+        task: &Assignment,
+        name: &str,
+        reference: &str,
+        platform: Option<&str>,
+    ) -> Result<(), RuntimeError> {
+        let before = self.runtime.images().await;
+        let _turn = self.turns.acquire().await;
+        let access = self.cluster.registry_access(&task.service.project, name).await;
+        self.runtime.pull(reference, platform, &access).await?;
+        if let Some(image) = self.runtime.image(reference).await? {
+            self.own.note_new(&image.id, before);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,43 @@
+//! `ctl build`: builds a Compose file's images and stores them in the cluster. Nothing is rolled out.
+
+use compose::Loaded;
+use proto::id::ServiceName;
+
+use crate::args::{BuildArgs, ShipArgs};
+use crate::exit::{Exit, Failure};
+use crate::manifest_loader;
+use crate::session::Session;
+use crate::ship::builds::{self, LocalEngine};
+use crate::ship::cluster::Deployment;
+use crate::ship::{Purpose, Shipment};
+
+pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failure> {
+    let loaded = manifest_loader::load(session, &args.manifest)?;
+    let services = chosen(&loaded, &args.services)?;
+    let all = builds::shared(loaded.builds.iter().filter(|(name, _)| services.contains(name)));
+    if all.is_empty() {
+        session.terminal.say("no service has `build`; there is nothing to do");
+        return Ok(Exit::Done);
+    }
+    let client = &session.client().await?;
+    let cluster = &Deployment::of(client, &loaded.spec.name).await?;
+    let shipment = Shipment { client, cluster, args: &ShipArgs::default(), purpose: Purpose::Apply };
+    let engine = LocalEngine::find(session, shipment).await;
+    for mut build in all {
+        build.spec.no_cache |= args.no_cache;
+        build.spec.pull |= args.pull;
+        let id = Box::pin(builds::build(session, shipment, &engine, &build, &loaded.spec)).await?;
+        session.terminal.line(&format!("{}  {id}", build.spec.tag()))?;
+    }
+    Ok(Exit::Done)
+}
+
+/// The services of these names, or all if there are none.
+pub(super) fn chosen<'a>(loaded: &'a Loaded, names: &[String]) -> Result<Vec<&'a ServiceName>, Failure> {
+    let all = || loaded.spec.services.keys();
+    if let Some(unknown) = names.iter().find(|name| all().all(|service| service.as_str() != *name)) {
+        let known = Vec::from_iter(all().map(ServiceName::as_str)).join(", ");
+        return Err(Failure::usage(format!("the file has no service `{unknown}`")).hint(format!("it has {known}")));
+    }
+    Ok(all().filter(|service| names.is_empty() || names.iter().any(|name| name == service.as_str())).collect())
+}

@@ -1,0 +1,60 @@
+//! `ctl pull`: has nodes fetch what a Compose file's image names mean in their registries now. The next apply uses that.
+
+use std::collections::BTreeMap;
+
+use proto::artifact::ArtifactOrigin;
+use proto::spec::PullPolicy;
+use proto::v1;
+
+use super::build::chosen;
+use crate::args::PullArgs;
+use crate::exit::{Exit, Failure};
+use crate::manifest_loader;
+use crate::session::Session;
+use crate::ship::cluster::Deployment;
+
+pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure> {
+    let loaded = manifest_loader::load(session, &args.manifest)?;
+    let (client, project) = (session.client().await?, &loaded.spec.name);
+    let cluster = Deployment::of(&client, project).await?;
+    let mut images = BTreeMap::new();
+    for name in chosen(&loaded, &args.services)? {
+        let container = &loaded.spec.services[name].container;
+        let present = cluster.present(name, &container.image);
+        let is_built = loaded.builds.values().any(|build| build.tags.contains(&container.image));
+        let image = &container.image;
+        let was_built = cluster.artifacts.iter().any(|known| known.name == *image && known.origin == ArtifactOrigin::Built);
+        let will_build = is_built && container.pull != PullPolicy::Always;
+        if container.pull == PullPolicy::Never || container.has_fixed_image() {
+            session.terminal.say(&format!("{name}: `{image}` is not pulled: it is fixed, or has `pull_policy: never`"));
+        } else if will_build && (was_built || present.is_none_or(|p| p.image_digest.is_empty()) && args.services.is_empty()) {
+            session.terminal.say(&format!("{name}: `{image}` is built by apply; `pull_policy: always` pulls it instead"));
+        } else {
+            // An image that was in no registry is pinned by its id. It may have been pushed since.
+            let is_local = present.is_some_and(|present| !present.image_id.is_empty()) && args.services.is_empty();
+            images.insert(image, (container.platform.clone(), present.map(|present| &present.image_digest), is_local));
+        }
+    }
+    let mut failures = Vec::new();
+    for (image, (platform, present, is_local)) in images {
+        session.terminal.say(&format!("pulling {image}"));
+        match client
+            .pull_image(v1::PullImageRequest { project: project.to_string(), image: image.clone(), platform })
+            .await
+        {
+            Ok(pulled) if Some(&pulled.digest) == present => session.terminal.line(&format!("{image}: up to date"))?,
+            Ok(pulled) => session.terminal.line(&format!("{image}: {}, for the next apply", pulled.digest))?,
+            Err(error) if is_local => {
+                session.terminal.notes([format!("{}; the local image stays", Failure::from(error).message)]);
+            }
+            Err(error) => failures.push(Failure::from(error).message),
+        }
+    }
+    if failures.is_empty() {
+        Ok(Exit::Done)
+    } else {
+        let is_refused = failures.iter().any(|words| proto::login::is_refusal(words));
+        let hint = is_refused.then_some("if an image is private or its password has changed, run `ctl registry login`");
+        Err(hint.into_iter().fold(Failure::refused("not all images were pulled").lines(failures), Failure::hint))
+    }
+}

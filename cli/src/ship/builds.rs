@@ -1,0 +1,305 @@
+//! Builds images, once for all services that share a build and once for each architecture of the nodes.
+//!
+//! This machine's engine builds for its own architecture. For others, or if there is no engine, a node does; failing
+//! that, this machine's engine tries by emulation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use builder::{BuildEngine, BuildLine, build_image};
+use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, repository};
+use proto::build::BuildSpec;
+use proto::id::ServiceName;
+use proto::image_name::architecture;
+use proto::needs::Permission;
+use proto::spec::ProjectSpec;
+use proto::v1;
+use shipping::engine::{Engine, EngineFacts, LocalImage};
+use shipping::saved::{SavedImage, left_out};
+
+use super::cluster::DeploymentNode;
+use super::logins::{BuildLogins, docker_config};
+use super::node_engine::NodeEngine;
+use super::{Shipment, upload};
+use crate::exit::Failure;
+use crate::output::Terminal;
+use crate::output::style::{BOLD, DIM, paint};
+use crate::output::table::{cut, one_line};
+use crate::session::Session;
+
+/// This machine's engine.
+#[derive(Debug, Clone)]
+pub struct LocalEngine {
+    pub engine: Engine,
+    pub facts: EngineFacts,
+}
+
+/// One build, with the names of all services that share it among its tags.
+#[derive(Debug, Clone)]
+pub struct SharedBuild {
+    pub spec: BuildSpec,
+    pub services: Vec<ServiceName>,
+}
+
+impl LocalEngine {
+    /// The engine of a dev cluster, or else the one that `docker` would use; or why there is none.
+    pub async fn find(session: &Session, shipment: Shipment<'_>) -> Result<LocalEngine, String> {
+        let endpoint = dev_endpoint(shipment).unwrap_or_else(|| docker_config(session).endpoint());
+        if endpoint.contains("://") && !endpoint.starts_with("unix://") {
+            return Err(format!("ctl reaches a Docker Engine only by a unix socket, and not at {endpoint}"));
+        }
+        let engine = Engine::at(&endpoint);
+        Ok(LocalEngine { facts: engine.facts().await.map_err(|error| error.to_string())?, engine })
+    }
+
+    pub async fn image(&self, name: &str) -> Result<Option<LocalImage>, Failure> {
+        self.engine.image(name).await.map_err(|error| Failure::refused(format!("image `{name}`: {error}")))
+    }
+
+    async fn built(&self, name: &str) -> Result<LocalImage, Failure> {
+        self.image(name).await?.ok_or_else(|| Failure::refused(format!("image `{name}` is missing after its build")))
+    }
+
+    pub async fn save(&self, session: &Session, name: &str, id: &str) -> Result<SavedImage, Failure> {
+        let saved = SavedImage::of(&self.engine, id, &upload::scratch_dir(session)).await;
+        saved.map_err(|error| Failure::refused(format!("image `{name}`: {error}")).hint("nothing was applied"))
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn dev_endpoint(shipment: Shipment<'_>) -> Option<String> {
+    let dir = shipment.client.socket()?.parent().filter(|_| shipment.cluster.is_dev)?;
+    Some(crate::dev::home::Home::new(dir.to_owned()).docker().unwrap_or_else(|| "/var/run/docker.sock".to_owned()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn dev_endpoint(_: Shipment<'_>) -> Option<String> {
+    None
+}
+
+pub fn shared<'a>(builds: impl IntoIterator<Item = (&'a ServiceName, &'a BuildSpec)>) -> Vec<SharedBuild> {
+    let mut all: Vec<SharedBuild> = Vec::new();
+    for (service, spec) in builds {
+        let is_same = |known: &&mut SharedBuild| BuildSpec { tags: spec.tags.clone(), ..known.spec.clone() } == *spec;
+        match all.iter_mut().find(is_same) {
+            None => all.push(SharedBuild { spec: spec.clone(), services: vec![service.clone()] }),
+            Some(known) => {
+                let new = Vec::from_iter(spec.tags.iter().filter(|tag| !known.spec.tags.contains(tag)).cloned());
+                known.spec.tags.extend(new);
+                known.services.push(service.clone());
+            }
+        }
+    }
+    all
+}
+
+/// Images are pinned by their names, so both services would run the last build.
+pub fn refuse_one_name_for_two(builds: &[SharedBuild]) -> Result<(), Failure> {
+    let mut owners = BTreeMap::new();
+    for SharedBuild { spec, services } in builds {
+        if let Some(other) = owners.insert(spec.tag(), &services[0]) {
+            let why = format!("{other} and {} build different images under the name `{}`", services[0], spec.tag());
+            return Err(Failure::refused(why).hint("give each its own `image`, or leave `image` out"));
+        }
+    }
+    Ok(())
+}
+
+/// Builds, and returns the id by which the cluster has the image.
+pub async fn build(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    local: &Result<LocalEngine, String>,
+    build: &SharedBuild,
+    project: &ProjectSpec,
+) -> Result<String, Failure> {
+    let (cluster, name) = (shipment.cluster, build.spec.tag());
+    if cluster.is_dev {
+        return for_dev_cluster(session, shipment, local.as_ref().map_err(Failure::refused)?, build).await;
+    }
+    if !cluster.can_ship {
+        let why =
+            format!("service {} has `build`, and the cluster is too old to take images from ctl", build.services[0]);
+        return Err(Failure::refused(why)
+            .hint("upgrade its servers and agents; or push the image, name it in `image`, and add --no-build"));
+    }
+    let (mut images, mut saved) = (Vec::new(), Vec::new());
+    let native = local.as_ref().map(|local| local.facts.arch.as_str()).ok();
+    let mut wanted = Vec::from_iter(architectures(shipment, build, project, native));
+    // This machine's own comes last, so that the name means that one here.
+    wanted.sort_by_key(|arch| Some(arch.as_str()) == native);
+    for arch in &wanted {
+        let is_native = Some(arch.as_str()) == native;
+        let local = match (local, builder_for(shipment, arch)) {
+            (_, Ok(node)) if !is_native => {
+                session.terminal.notes(local.as_ref().err().map(|why| format!("a node builds, because {why}")));
+                images.push(on_node(session, shipment, node, build).await?);
+                continue;
+            }
+            (Ok(local), _) => local,
+            (Err(why), refusal) => {
+                let failure = Failure::refused(format!("nothing can build {name} for {arch}")).lines([why.clone()]);
+                return Err(failure.hint(format!("start Docker here; or {}", refusal.err().unwrap_or_default())));
+            }
+        };
+        let platform = build.spec.platform.clone().or_else(|| (!is_native).then(|| format!("linux/{arch}")));
+        let place = if is_native { String::new() } else { format!(" by emulating {arch}") };
+        run(session, shipment, &local.engine, build, &BuildSpec { platform, ..build.spec.clone() }, &place).await?;
+        let id = local.built(name).await?.id;
+        let known =
+            cluster.artifact_with(&id).filter(|known| wanted.len() == 1 && known.origin == ArtifactOrigin::Built);
+        if let Some(known) = known
+            && shipment.client.keep_artifact(cluster.project.as_str(), &known.id).await.is_ok()
+        {
+            return Ok(known.id.clone());
+        }
+        saved.push(local.save(session, name, &id).await?);
+    }
+    send(session, shipment, name, ArtifactOrigin::Built, images, saved).await
+}
+
+/// Stores the artifact of the `stored` images, whose layers the cluster has, and the `saved` ones. Returns its id.
+pub async fn send(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    name: &str,
+    origin: ArtifactOrigin,
+    stored: Vec<ImageManifest>,
+    saved: Vec<SavedImage>,
+) -> Result<String, Failure> {
+    let images = stored.into_iter().chain(saved.iter().map(|image| image.manifest.clone())).collect();
+    let manifest = Manifest::of_images(name, origin, images);
+    let sizes: BTreeMap<String, u64> = saved.iter().flat_map(SavedImage::sizes).collect();
+    let write = Arc::new(move |digest: &str, out: &mut dyn std::io::Write| {
+        saved.iter().find(|image| image.has(digest)).ok_or_else(|| left_out(digest))?.write_layer(digest, out)
+    });
+    upload::artifact(&mut session.terminal, shipment, &manifest, sizes, write).await?;
+    Ok(manifest.id)
+}
+
+/// Those of the nodes that the services may run on. Of their constraints, only those on the architecture are looked at.
+fn architectures(
+    shipment: Shipment<'_>,
+    build: &SharedBuild,
+    project: &ProjectSpec,
+    native: Option<&str>,
+) -> BTreeSet<String> {
+    if let Some(arch) = build.spec.platform.as_deref().and_then(|platform| platform.split('/').nth(1)) {
+        return [architecture(arch).to_owned()].into();
+    }
+    let is_wanted = |arch: &&String| {
+        build.services.iter().filter_map(|name| project.services.get(name)).any(|service| {
+            let mut on_arch = service.placement.constraints.iter().filter(|c| c.attribute == "node.platform.arch");
+            on_arch.all(|constraint| architecture(&constraint.value).eq_ignore_ascii_case(arch) == constraint.equal)
+        })
+    };
+    let all: BTreeSet<String> =
+        shipment.cluster.nodes.iter().map(|node| &node.arch).filter(is_wanted).cloned().collect();
+    if all.is_empty() { [native.unwrap_or("amd64").to_owned()].into() } else { all }
+}
+
+/// Always the same node, for its cache; or what would give the project one.
+fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentNode, String> {
+    let (cluster, granted) = (shipment.cluster, [Permission::Build].into());
+    if !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
+        return Err(format!(
+            "ask an admin for `ctl permission grant build -p {}`, so that a node builds",
+            cluster.project
+        ));
+    }
+    let mut able = cluster.nodes.iter().filter(|node| node.is_up && node.arch == arch);
+    let node = able.find(|node| node.policy().allows(Permission::Build, &granted));
+    node.ok_or_else(|| format!("start the agent of an {arch} node with --allow build, or --allow cluster"))
+}
+
+async fn on_node(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    node: &DeploymentNode,
+    build: &SharedBuild,
+) -> Result<ImageManifest, Failure> {
+    // The image gets none of its own names there: they could be those of other projects' images.
+    let project = &shipment.cluster.project;
+    let built_as = format!("{}:build-{:016x}", repository(project), getrandom::u64().unwrap_or_default());
+    let spec = BuildSpec { tags: vec![built_as.clone()], ..build.spec.clone() };
+    run(session, shipment, &NodeEngine { shipment, node }, build, &spec, &format!(" on {}", node.name)).await?;
+    let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
+    let artifact = shipment.client.import_build(v1::ImportBuildRequest { project, node, built_as, name }).await?;
+    let image = artifact.manifest.and_then(|mut manifest| manifest.images.pop()?.try_into().ok());
+    image.ok_or_else(|| Failure::refused("the server's answer cannot be understood"))
+}
+
+#[cfg(target_os = "linux")]
+async fn for_dev_cluster(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    local: &LocalEngine,
+    build: &SharedBuild,
+) -> Result<String, Failure> {
+    let before = crate::dev::built::ImagesBefore::of(&dev_endpoint(shipment).unwrap_or_default()).await;
+    run(session, shipment, &local.engine, build, &build.spec, "").await?;
+    let id = local.built(build.spec.tag()).await?.id;
+    if let Some(dir) = shipment.client.socket().and_then(std::path::Path::parent) {
+        before.note_new(dir, &id);
+    }
+    Ok(id)
+}
+
+#[cfg(not(target_os = "linux"))]
+async fn for_dev_cluster(
+    _: &mut Session,
+    _: Shipment<'_>,
+    _: &LocalEngine,
+    _: &SharedBuild,
+) -> Result<String, Failure> {
+    Err(Failure::needs_linux())
+}
+
+async fn run(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    engine: &dyn BuildEngine,
+    build: &SharedBuild,
+    spec: &BuildSpec,
+    place: &str,
+) -> Result<(), Failure> {
+    let (client, project) = (shipment.client.clone(), shipment.cluster.project.to_string());
+    let logins = Arc::new(BuildLogins { own: docker_config(session), client, project });
+    let (terminal, name) = (&mut session.terminal, build.spec.tag());
+    let services = Vec::from_iter(build.services.iter().map(ServiceName::as_str)).join(", ");
+    terminal.say(&format!("building {name} for {services}{place}"));
+    let built = Box::pin(build_image(engine, spec, Some(logins), &mut |line| show(terminal, &line))).await;
+    if terminal.live {
+        terminal.say_inline("\r\x1b[2K");
+    }
+    built.map_err(|error| {
+        let words = error.to_string().replace(spec.tag(), name);
+        let mut lines = words.lines().map(str::to_owned);
+        let first = lines.next().unwrap_or_default();
+        let hint = match proto::login::is_refusal(&first) {
+            true => "for a private base image, run `docker login`, or `ctl registry login` with the project's -p",
+            false => "the running release is untouched",
+        };
+        Failure::refused(format!("service {}: {first}", build.services[0])).lines(lines).hint(hint)
+    })
+}
+
+/// Shows build progress: one line updated in place on a terminal, otherwise one line per step.
+fn show(terminal: &mut Terminal, line: &BuildLine) {
+    let text = match line {
+        BuildLine::Step { place, instruction, is_cached } => {
+            format!("  {place} {}{}", one_line(instruction), if *is_cached { " (cached)" } else { "" })
+        }
+        BuildLine::Output(text) => format!("      {}", one_line(text)),
+        BuildLine::Notice(text) => {
+            let clear = if terminal.live { "\r\x1b[2K" } else { "" };
+            return terminal.say(&format!("{clear}{} {text}", paint(BOLD, "note:")));
+        }
+    };
+    if terminal.live {
+        let width = terminal.progress_width().saturating_sub(1);
+        terminal.say_inline(&format!("\r\x1b[2K{}", paint(DIM, &cut(&text, width))));
+    } else if matches!(line, BuildLine::Step { .. }) {
+        terminal.say(&text);
+    }
+}

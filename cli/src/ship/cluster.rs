@@ -1,0 +1,132 @@
+//! What the cluster has for one project, and what its nodes can do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, UdpSocket};
+
+use proto::artifact::Manifest;
+use proto::id::{ProjectName, ServiceName};
+use proto::needs::{Ability, Grants, NodePolicy};
+use proto::spec::{ContainerSpec, ProjectSpec};
+use proto::v1;
+
+use crate::client::Client;
+use crate::exit::Failure;
+
+#[derive(Debug, Clone)]
+pub struct Deployment {
+    pub project: ProjectName,
+    /// A cluster of `ctl dev`, which shares this machine's engine and files.
+    pub is_dev: bool,
+    /// Its servers and some agent know how to ship, and there is a need to.
+    pub can_ship: bool,
+    /// The present release, as far as it is about images, mounts and permissions.
+    pub release: Option<ProjectSpec>,
+    /// The keys of the project's volumes that exist.
+    pub volumes: BTreeSet<String>,
+    /// Without their layers; the newest first.
+    pub artifacts: Vec<Manifest>,
+    pub nodes: Vec<DeploymentNode>,
+    pub granted: Grants,
+    /// The digests of stored secrets, by name.
+    pub secrets: BTreeMap<String, String>,
+    pub is_admin: bool,
+}
+
+#[derive(Debug, Clone)]
+pub struct DeploymentNode {
+    pub name: String,
+    /// As images name it.
+    pub arch: String,
+    pub engine_version: String,
+    pub features: BTreeSet<String>,
+    pub is_up: bool,
+    /// ctl runs on its host.
+    pub is_here: bool,
+}
+
+impl Deployment {
+    pub async fn of(client: &Client, project: &ProjectName) -> Result<Deployment, Failure> {
+        let is_dev = client.socket().is_some() && client.version().await?.dev;
+        let answer = client.deployment(project.as_str()).await?;
+        let (is_recent, answer) = (answer.is_some(), answer.unwrap_or_default());
+        let nodes = Vec::from_iter(answer.nodes.into_iter().map(DeploymentNode::from));
+        let settings = answer.settings.unwrap_or_default();
+        // To take a release for absent would turn its host paths into empty volumes.
+        let unreadable = |error| {
+            Failure::refused(format!("the project's release cannot be read: {error}")).hint("compare `ctl version`")
+        };
+        Ok(Deployment {
+            project: project.clone(),
+            is_dev,
+            can_ship: is_recent && !is_dev && (nodes.is_empty() || nodes.iter().any(DeploymentNode::can_ship)),
+            release: answer.release.map(ProjectSpec::try_from).transpose().map_err(unreadable)?,
+            volumes: answer.volumes.into_iter().collect(),
+            artifacts: answer.artifacts.into_iter().filter_map(|artifact| artifact.manifest?.try_into().ok()).collect(),
+            nodes,
+            granted: settings.permissions.iter().filter_map(|word| word.parse().ok()).collect(),
+            secrets: settings.secrets.into_iter().map(|(name, secret)| (name, secret.digest)).collect(),
+            is_admin: answer.is_admin,
+        })
+    }
+
+    /// The service's container in the present release, if its image has this name.
+    pub fn present(&self, service: &ServiceName, image: &str) -> Option<&ContainerSpec> {
+        Some(&*self.release.as_ref()?.services.get(service)?.container).filter(|container| container.image == image)
+    }
+
+    pub fn artifact(&self, id: &str) -> Option<&Manifest> {
+        self.artifacts.iter().find(|manifest| manifest.id == id)
+    }
+
+    /// The artifact that has an engine's image. One that the present release uses comes first, so that nothing changes.
+    pub fn artifact_with(&self, image_id: &str) -> Option<&Manifest> {
+        let services = self.release.iter().flat_map(|release| release.services.values());
+        let used = services.filter_map(|service| self.artifact(&service.container.image_id));
+        used.chain(&self.artifacts).find(|manifest| manifest.has_image(image_id))
+    }
+
+    /// The node on this very host.
+    pub fn here(&self) -> Option<&DeploymentNode> {
+        self.nodes.iter().find(|node| node.is_here)
+    }
+}
+
+impl DeploymentNode {
+    pub fn can_ship(&self) -> bool {
+        self.features.contains(Ability::Artifacts.feature())
+    }
+
+    pub fn policy(&self) -> NodePolicy<'_> {
+        NodePolicy(&self.features)
+    }
+}
+
+impl From<v1::DeploymentNode> for DeploymentNode {
+    fn from(node: v1::DeploymentNode) -> DeploymentNode {
+        DeploymentNode {
+            is_here: is_own_bridge(&node.bridge, &node.gateway).unwrap_or(false),
+            name: node.name,
+            arch: node.arch,
+            engine_version: node.engine_version,
+            features: node.features.into_iter().collect(),
+            is_up: node.up,
+        }
+    }
+}
+
+/// A bridge is named after its cluster, and has an address of its node alone. Connecting a UDP socket sends nothing.
+fn is_own_bridge(name: &str, address: &str) -> Option<bool> {
+    let (socket, address): (_, IpAddr) = (UdpSocket::bind("0.0.0.0:0").ok()?, address.parse().ok()?);
+    socket.connect((address, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip() == address && has_interface(&socket, name))
+}
+
+#[cfg(target_os = "linux")]
+fn has_interface(socket: &UdpSocket, name: &str) -> bool {
+    rustix::net::netdevice::name_to_index(socket, name).is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn has_interface(_: &UdpSocket, _: &str) -> bool {
+    false
+}

@@ -1,0 +1,83 @@
+//! What `ctl check` cannot decide about a Compose file, because it depends on the cluster.
+
+use compose::Loaded;
+use proto::needs::{self, Grants};
+use proto::spec::MountSource;
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+use super::paths::found::{self, Kind};
+
+/// Stable: fields may be added, but never renamed or removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Condition {
+    pub kind: &'static str,
+    pub text: String,
+}
+
+pub fn of(loaded: &Loaded) -> Vec<Condition> {
+    let (spec, mut all) = (&loaded.spec, Vec::new());
+    let mut add = |kind, before: &str, names: BTreeSet<String>, after: &str| {
+        if !names.is_empty() {
+            all.push(Condition { kind, text: format!("{before}{}{after}", Vec::from_iter(names).join(", ")) });
+        }
+    };
+    let (services, paths) = (|| spec.services.values(), found::all(loaded));
+    let keys = |wanted: &dyn Fn(Kind, bool) -> bool| {
+        paths.iter().filter(|path| wanted(path.kind, path.is_written)).map(|path| path.key.clone()).collect()
+    };
+    let unless = ", unless the project has that as a node's path already";
+    add(
+        "missing-paths",
+        "apply refuses what is no file or directory here: ",
+        keys(&|kind, _| matches!(kind, Kind::MissingFile | Kind::Special)),
+        unless,
+    );
+    let links = paths.iter().filter(|path| path.leads_to.is_some()).map(|path| path.key.clone()).collect();
+    add("links", "apply uploads nothing through a link that leads out of the project: ", links, "");
+    let has_content = |kind, is_written| is_written && matches!(kind, Kind::Directory | Kind::DataFile);
+    add("directories", "the first apply asks what to do with the content of ", keys(&has_content), "");
+    let built = loaded.builds.keys().map(ToString::to_string).collect();
+    add("builds", "building ", built, " needs Docker on this machine, or a node that allows builds");
+    add(
+        "permissions",
+        "the project needs these permissions: ",
+        permissions(loaded).iter().map(ToString::to_string).collect(),
+        "",
+    );
+    add("secrets", "`ctl secret create` must have stored ", loaded.external.values().cloned().collect(), "");
+    let named = spec.volumes.values().filter_map(|volume| volume.docker_name.clone()).collect();
+    add("volumes", "no other project may own the volumes ", named, ", and external ones must exist");
+    let ports = services().flat_map(|service| &service.ports).filter(|port| port.published != 0);
+    let ports: BTreeSet<String> = ports.map(|port| port.published.to_string()).take(20).collect();
+    add("ports", "no other project may publish the ports ", ports, "");
+    let hosts = services().flat_map(|service| &service.routes).flat_map(|route| route.claims()).collect();
+    add("routes", "no other project may have routes for ", hosts, "");
+    let networks = services().flat_map(|service| &service.connectivity).flat_map(|c| c.networks.values());
+    let addresses = networks.filter_map(|on| on.ipv4_address).map(|address| address.to_string()).collect();
+    add("addresses", "no other service, and no node's route, may have the addresses ", addresses, "");
+    let is_choosy = |service: &proto::spec::ServiceSpec| {
+        service.placement != Default::default()
+            || service.reservations != Default::default()
+            || service.container.platform.is_some()
+    };
+    let choosy =
+        spec.services.iter().filter(|(_, service)| is_choosy(service)).map(|(name, _)| name.to_string()).collect();
+    add("placement", "some node must fit the placement and reservations of ", choosy, "");
+    all
+}
+
+/// Relative paths travel, and need no permission.
+fn permissions(loaded: &Loaded) -> Grants {
+    let mut all = Grants::new();
+    for service in loaded.spec.services.values() {
+        let mut container = (*service.container).clone();
+        container
+            .mounts
+            .retain(|m| !matches!(&m.source, MountSource::Bind { path, .. } if loaded.relative_paths.contains(path)));
+        let asks =
+            needs::asks(&container, &loaded.spec.volumes, &[]).into_iter().chain(needs::asks_of_deployer(&container));
+        all.extend(asks.map(|(permission, _)| permission));
+    }
+    all
+}

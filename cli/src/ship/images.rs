@@ -1,0 +1,318 @@
+//! Pins each service's image: to a build, to an image of this machine that is in no registry, or to what the cluster finds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use compose::Loaded;
+use proto::artifact::ArtifactOrigin;
+use proto::id::ServiceName;
+use proto::image_name::{is_same_repository, registry, repository};
+use proto::login::is_refusal;
+use proto::spec::{ContainerSpec, ProjectSpec, PullPolicy};
+use proto::v1;
+use shipping::engine::{EngineError, LocalImage};
+
+use super::builds::{self, LocalEngine};
+use super::logins::{self, docker_config};
+use super::{Purpose, Shipment};
+use crate::exit::Failure;
+use crate::session::Session;
+
+/// What this machine's engine has under an image's name.
+#[derive(Debug, Clone)]
+enum Local {
+    /// No image, or one that the nodes get by themselves.
+    Nothing,
+    /// An image that is in no registry.
+    Own(LocalImage),
+    /// The registry did not say whether it has this image, or the present release takes the name from the registry.
+    Unsure(LocalImage),
+}
+
+struct Pinning<'a> {
+    shipment: Shipment<'a>,
+    engine: Result<LocalEngine, String>,
+    /// The ids by which the cluster has what was built or uploaded, by the image's name.
+    shipped: BTreeMap<String, String>,
+}
+
+/// Pins the images in `spec`. `may_wait`: a task may be left waiting for an image that its registry refuses.
+pub async fn pin(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    loaded: &Loaded,
+    spec: &mut ProjectSpec,
+    may_wait: bool,
+) -> Result<(), Failure> {
+    let needs_engine = shipment.cluster.can_ship || !loaded.builds.is_empty();
+    let engine = if needs_engine { LocalEngine::find(session, shipment).await } else { Err(String::new()) };
+    let mut pinning = Pinning { shipment, engine, shipped: BTreeMap::new() };
+    let mut to_build = BTreeSet::new();
+    for (name, service) in spec.services.iter().filter(|(name, _)| loaded.builds.contains_key(*name)) {
+        to_build.extend(pinning.must_build(name, &service.container).await?.then(|| service.container.image.clone()));
+    }
+    let is_built =
+        |image: &String| loaded.builds.values().any(|b| to_build.contains(b.tag()) && b.tags.contains(image));
+    let mut others = spec.clone();
+    others.services.retain(|_, service| !is_built(&service.container.image));
+    let local = pinning.on_this_machine(session, loaded, &others).await?;
+    others.services.retain(|_, service| !matches!(local.get(&service.container.image), Some(Local::Own(_))));
+    let has_other_source = |name: &ServiceName| -> bool {
+        let is_here = matches!(local.get(&spec.services[name].container.image), Some(Local::Unsure(_)));
+        is_here || loaded.builds.get(name).is_some_and(|b| !shipment.args.no_build || pinning.was_built(b.tag()))
+    };
+    let resolved = pinning.resolve(session, &others, &has_other_source, may_wait).await?;
+
+    for (name, service) in &spec.services {
+        let (image, found) = (&service.container.image, resolved.services.get(name.as_str()));
+        match local.get(image) {
+            Some(Local::Own(own)) => pinning.upload(session, image, own).await?,
+            Some(Local::Unsure(own)) if found.is_none_or(|found| found.image_digest.is_empty()) => {
+                pinning.upload(session, image, own).await?;
+            }
+            _ if loaded.builds.contains_key(name)
+                && (found.is_none() || shipment.args.no_build && pinning.was_built(image)) =>
+            {
+                to_build.insert(image.clone());
+            }
+            Some(Local::Unsure(_)) if pinning.is_from_registry(name, image) => session.terminal.notes([format!(
+                "{name} takes `{image}` from its registry, not this machine's image of that name; push yours and run \
+                 `ctl pull`, or give it another name"
+            )]),
+            _ => {}
+        }
+        if loaded.builds.contains_key(name) && !to_build.contains(image) && !shipment.args.no_build {
+            session
+                .terminal
+                .notes([format!("{name} uses image `{image}` as it is, as under Compose; --build builds it")]);
+        }
+    }
+    let all = builds::shared(loaded.builds.iter().filter(|(_, build)| to_build.contains(build.tag())));
+    builds::refuse_one_name_for_two(&all)?;
+    for build in all {
+        let id = pinning.build(session, &build, spec).await?;
+        pinning.shipped.extend(build.spec.tags.into_iter().map(|tag| (tag, id.clone())));
+    }
+    for (name, service) in &mut spec.services {
+        let shipped = pinning.shipped.get(&service.container.image).map(|id| (id.clone(), String::new()));
+        let found =
+            || resolved.services.get(name.as_str()).map(|found| (found.image_id.clone(), found.image_digest.clone()));
+        if let Some(pin) = shipped.or_else(found) {
+            let container = Arc::make_mut(&mut service.container);
+            (container.image_id, container.image_digest) = pin;
+        }
+    }
+    Ok(())
+}
+
+impl Pinning<'_> {
+    /// With `image` beside `build`, Compose takes an image that exists. So do we, unless that image is itself a build of
+    /// this project: an edit must never be left out of a release.
+    async fn must_build(&self, service: &ServiceName, container: &ContainerSpec) -> Result<bool, Failure> {
+        let (Shipment { cluster, args, .. }, name) = (self.shipment, &container.image);
+        let is_unnamed = *name == format!("{}-{}", cluster.project, service.in_dns());
+        if args.no_build || args.build || cluster.is_dev || is_unnamed || container.pull != PullPolicy::Missing {
+            let is_pulled = container.pull == PullPolicy::Always && !args.build && !cluster.is_dev && !is_unnamed;
+            return Ok(!args.no_build && !is_pulled);
+        }
+        let present = cluster.present(service, name).and_then(|present| cluster.artifact(&present.image_id));
+        Ok(present.is_some_and(|known| known.origin == ArtifactOrigin::Built)
+            || self.was_built(name)
+            || self.local(name).await?.is_some_and(|image| image.is_built_by_compose))
+    }
+
+    fn is_from_registry(&self, service: &ServiceName, name: &str) -> bool {
+        self.shipment.cluster.present(service, name).is_some_and(|present| !present.image_digest.is_empty())
+    }
+
+    fn was_built(&self, name: &str) -> bool {
+        self.shipment.cluster.artifacts.iter().any(|known| known.name == name && known.origin == ArtifactOrigin::Built)
+    }
+
+    async fn local(&self, name: &str) -> Result<Option<LocalImage>, Failure> {
+        match &self.engine {
+            Ok(engine) => engine.image(name).await,
+            Err(_) => Ok(None),
+        }
+    }
+
+    async fn on_this_machine(
+        &self,
+        session: &Session,
+        loaded: &Loaded,
+        spec: &ProjectSpec,
+    ) -> Result<BTreeMap<String, Local>, Failure> {
+        let mut services = BTreeMap::new();
+        for (name, service) in spec.services.iter().filter(|_| self.shipment.cluster.can_ship) {
+            let container = &service.container;
+            let is_for_registry = container.pull == PullPolicy::Always && !loaded.builds.contains_key(name);
+            if !container.has_fixed_image() && !is_for_registry {
+                services.entry(&container.image).or_insert((name, container.pull));
+            }
+        }
+        let look = async |(image, (service, pull)): (&String, (&ServiceName, PullPolicy))| {
+            let found = if pull == PullPolicy::Always { None } else { self.local(image).await? };
+            Ok((
+                image.clone(),
+                if let Some(found) = found {
+                    match self.classify(session, service, image, found).await {
+                        // A forgotten build on one laptop must not replace what the team has published.
+                        Local::Own(own) if pull == PullPolicy::Missing && self.is_from_registry(service, image) => {
+                            Local::Unsure(own)
+                        }
+                        local => local,
+                    }
+                } else {
+                    Local::Nothing
+                },
+            ))
+        };
+        futures_util::future::try_join_all(services.into_iter().map(look)).await.map(BTreeMap::from_iter)
+    }
+
+    async fn classify(&self, session: &Session, service: &ServiceName, name: &str, image: LocalImage) -> Local {
+        let cluster = self.shipment.cluster;
+        let present = cluster.present(service, name);
+        let has_digest = image.digests.iter().any(|digest| is_same_repository(digest, name));
+        let Some(engine) = self.engine.as_ref().ok().filter(|_| present.is_none_or(|p| p.image_digest != image.id))
+        else {
+            return Local::Nothing;
+        };
+        if !has_digest || cluster.artifact_with(&image.id).is_some() {
+            return Local::Own(image);
+        }
+        if !engine.facts.has_containerd_store {
+            return Local::Nothing;
+        }
+        // The containerd store gives every image a digest, so only the registry knows.
+        let login = docker_config(session).login(&registry(name)).await.ok().flatten();
+        match engine.engine.in_registry(&format!("{}@{}", repository(name), image.id), login.as_ref()).await {
+            Ok(_) => Local::Nothing,
+            Err(EngineError::Refused { status, message })
+                if status == 404 || is_refusal(&message) || is_absence(&message) =>
+            {
+                Local::Own(image)
+            }
+            Err(_) => Local::Unsure(image),
+        }
+    }
+
+    /// Asks the cluster, and again after each registry for which the user has given it a login.
+    async fn resolve(
+        &self,
+        session: &mut Session,
+        spec: &ProjectSpec,
+        has_other_source: &dyn Fn(&ServiceName) -> bool,
+        may_wait: bool,
+    ) -> Result<v1::ResolveImagesResponse, Failure> {
+        let mut offered = BTreeSet::new();
+        while !spec.services.is_empty() {
+            let answer = self.shipment.client.resolve_images(spec).await;
+            let mut refused = spec.services.iter().filter(|(name, _)| !has_other_source(name));
+            let first = refused
+                .find_map(|(name, service)| Some((&service.container.image, answer.refused.get(name.as_str())?)));
+            if let Some((image, words)) = first {
+                let failure = match offered.insert(registry(image)) {
+                    false => Failure::refused(format!(
+                        "{} refuses image `{image}` with this login too: {words}",
+                        registry(image)
+                    )),
+                    true => match logins::offer(session, self.shipment, image, words).await {
+                        Ok(()) => continue,
+                        Err(failure) => failure,
+                    },
+                };
+                if !may_wait {
+                    return Err(failure.lines(["nothing was applied".to_owned()]));
+                }
+                session.terminal.notes([failure.message].into_iter().chain(failure.hints));
+            }
+            let old = |name: &String| {
+                format!(
+                    "the registry did not say which image `{name}` has now (`pull_policy: always`): it keeps the one it has; apply again later"
+                )
+            };
+            session.terminal.server_notes(&Vec::from_iter(answer.unanswered.iter().map(old)));
+            return Ok(answer);
+        }
+        Ok(v1::ResolveImagesResponse::default())
+    }
+
+    async fn upload(&mut self, session: &mut Session, name: &str, image: &LocalImage) -> Result<(), Failure> {
+        let (Shipment { cluster, client, purpose, .. }, Ok(engine)) = (self.shipment, &self.engine) else {
+            return Ok(());
+        };
+        if self.shipped.contains_key(name) {
+            return Ok(());
+        }
+        let known = cluster.artifact_with(&image.id).map(|known| known.id.clone());
+        let id = match known {
+            Some(id)
+                if purpose == Purpose::Plan || client.keep_artifact(cluster.project.as_str(), &id).await.is_ok() =>
+            {
+                id
+            }
+            _ if purpose == Purpose::Plan => {
+                session
+                    .terminal
+                    .notes([format!("image `{name}` is in no registry: apply uploads it from this machine")]);
+                image.id.clone()
+            }
+            _ => {
+                let saved = engine.save(session, name, &image.id).await?;
+                let arch = saved.manifest.platform.split('/').nth(1).unwrap_or_default();
+                if !cluster.nodes.is_empty() && cluster.nodes.iter().all(|node| node.arch != arch) {
+                    let why = format!("image `{name}` of this machine is for {arch}, and no node is");
+                    return Err(Failure::refused(why)
+                        .hint(format!("build it with `--platform linux/{}`", cluster.nodes[0].arch)));
+                }
+                // A release may have it already, under the id that it has in the other image store.
+                let same = cluster.artifact_with(&saved.manifest.config).map(|known| known.id.clone());
+                match same {
+                    Some(id) if client.keep_artifact(cluster.project.as_str(), &id).await.is_ok() => id,
+                    _ => {
+                        builds::send(session, self.shipment, name, ArtifactOrigin::Uploaded, Vec::new(), vec![saved])
+                            .await?
+                    }
+                }
+            }
+        };
+        self.shipped.insert(name.to_owned(), id);
+        Ok(())
+    }
+
+    /// A plan, and an apply with `--no-build`, take the image that was built last.
+    async fn build(
+        &self,
+        session: &mut Session,
+        build: &builds::SharedBuild,
+        spec: &ProjectSpec,
+    ) -> Result<String, Failure> {
+        let (Shipment { cluster, args, purpose, .. }, name) = (self.shipment, build.spec.tag());
+        if purpose == Purpose::Apply && !args.no_build {
+            return Box::pin(builds::build(session, self.shipment, &self.engine, build, spec)).await;
+        }
+        let local = self
+            .local(name)
+            .await?
+            .map(|image| cluster.artifact_with(&image.id).map_or(image.id, |known| known.id.clone()));
+        let last = local.or_else(|| {
+            cluster.artifacts.iter().find(|known| build.spec.tags.contains(&known.name)).map(|known| known.id.clone())
+        });
+        let service = &build.services[0];
+        if purpose == Purpose::Apply {
+            let failure = || Failure::refused(format!("service {service}: image `{name}` has not been built"));
+            return last.ok_or_else(|| failure().hint("leave out --no-build, or run `ctl build` first"));
+        }
+        let how = match &last {
+            Some(_) => format!("it takes image {name} as it was built last"),
+            None => format!("image {name} is not there yet"),
+        };
+        session.terminal.notes([format!("service {service}: plan does not build: {how}")]);
+        Ok(last.unwrap_or_default())
+    }
+}
+
+fn is_absence(message: &str) -> bool {
+    ["not found", "manifest unknown", "name unknown"].iter().any(|words| message.contains(words))
+}

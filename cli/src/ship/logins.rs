@@ -1,0 +1,61 @@
+//! Registry logins during an apply: those that a build uses, and the offer of this machine's own to the cluster.
+
+use proto::image_name::registry;
+use proto::login::Login;
+use shipping::docker_config::DockerConfig;
+
+use super::{Purpose, Shipment};
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::session::Session;
+
+pub fn docker_config(session: &Session) -> DockerConfig {
+    DockerConfig::of(|name| session.env.get(name).cloned())
+}
+
+/// This machine's own logins first, then those that the cluster has for the project.
+#[derive(Debug)]
+pub struct BuildLogins {
+    pub own: DockerConfig,
+    pub client: Client,
+    pub project: String,
+}
+
+#[tonic::async_trait]
+impl builder::Logins for BuildLogins {
+    async fn login(&self, registry: &str) -> Option<Login> {
+        if let Ok(Some(own)) = self.own.login(registry).await {
+            return Some(own);
+        }
+        let (client, project, registry) = (self.client.clone(), self.project.clone(), registry.to_owned());
+        // The client's futures are not `Send` for every lifetime, which BuildKit's session needs.
+        let runtime = tokio::runtime::Handle::current();
+        let ask = move || runtime.block_on(Box::pin(client.reveal_login(&project, &registry)));
+        tokio::task::spawn_blocking(ask).await.ok()?.ok()?.map(Login::from)
+    }
+}
+
+/// A registry has refused `image` to the cluster with `words`. Stores this machine's login for it if the user agrees; it
+/// may be allowed to push, so it is never copied unasked.
+pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, words: &str) -> Result<(), Failure> {
+    let (host, project) = (registry(image), &shipment.cluster.project);
+    let own = docker_config(session).login(&host).await.inspect_err(|why| session.terminal.notes([why])).ok().flatten();
+    let login = format!("`{} registry login {host} --username NAME --password-stdin -p {project}`", session.ctl());
+    let mut failure = Failure::refused(format!("{host} refuses image `{image}`: {words}"))
+        .hint(format!("check the name; if the image is private, run {login}"));
+    if let Some(own) = own {
+        let question = format!(
+            "{host} refuses `{image}`. Store your login as {} in the cluster, for project {project}?",
+            own.username
+        );
+        let is_wanted = shipment.args.with_registry_auth;
+        if shipment.purpose == Purpose::Apply && (is_wanted || session.agrees(&question)) {
+            shipment.client.put_login(project.as_str(), (&own).into()).await?;
+            session.terminal.say(&format!("stored your login for {host}, for project {project}"));
+            return Ok(());
+        }
+        failure =
+            failure.hint(format!("or add --with-registry-auth, to store this machine's login as {}", own.username));
+    }
+    Err(failure)
+}

@@ -1,0 +1,36 @@
+//! Brings to the cluster what a Compose file means on this machine: images to build, local images, and relative paths.
+//!
+//! `cluster` is what the cluster has said about the project. `paths/` decides and uploads files and directories; `images`
+//! chooses where each image comes from, `builds` builds, `node_engine` on a node, and `upload` sends layers.
+//! `permissions` and `logins` ask for what the project lacks. `command::submit` puts them in order.
+//! `conditions` tells `ctl check` which of all that it cannot know.
+
+pub mod builds;
+pub mod cluster;
+pub mod conditions;
+pub mod images;
+mod logins;
+mod node_engine;
+pub mod paths;
+pub mod permissions;
+mod upload;
+
+use crate::args::ShipArgs;
+use crate::client::Client;
+use cluster::Deployment;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Apply,
+    /// Nothing is asked, built or stored.
+    Plan,
+}
+
+/// What every step needs to know.
+#[derive(Debug, Clone, Copy)]
+pub struct Shipment<'a> {
+    pub client: &'a Client,
+    pub cluster: &'a Deployment,
+    pub args: &'a ShipArgs,
+    pub purpose: Purpose,
+}

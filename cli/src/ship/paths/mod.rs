@@ -1,0 +1,337 @@
+//! Makes the relative paths of a Compose file travel: as uploads, as volumes, or as the paths of a node.
+//!
+//! `found` looks at them, `decide` has the rule, `route` applies it to all and asks the user. This file uploads what must
+//! be uploaded, `mounts` rewrites the spec, and `left_data` checks the result. The guide is docs/deploy.md.
+
+mod decide;
+pub mod found;
+mod left_data;
+mod mounts;
+pub mod route;
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Seek};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use proto::artifact::Manifest;
+use proto::limits::BLOB_MAX_BYTES;
+use proto::spec::{Directory, DirectoryMode, ProjectSpec, Upload};
+use proto::v1;
+use serde::Serialize;
+use shipping::chunks::blocking;
+use shipping::tree::{Keep, Tree};
+
+use super::{Purpose, Shipment, upload};
+use crate::exit::Failure;
+use crate::name::plural;
+use crate::output::size::with_unit;
+use crate::session::Session;
+use decide::Decision;
+use found::Kind;
+use route::Route;
+
+/// What happens to one path, for `ctl plan`. Stable: fields may be added, but never renamed or removed.
+#[derive(Debug, Clone, Serialize)]
+pub struct PathReport {
+    pub path: String,
+    /// `send`, `fill`, `empty`, `volume`, `host`, `inside`, `undecided` or `missing`.
+    pub action: &'static str,
+    pub detail: String,
+}
+
+/// The routes of a project's paths, and what is known of each so far.
+#[derive(Debug)]
+pub struct Paths {
+    routes: Vec<Route>,
+    /// What the next release remembers, by key.
+    directories: BTreeMap<String, Directory>,
+    /// What is to be uploaded, by key.
+    trees: BTreeMap<String, Tree>,
+    pub reports: Vec<PathReport>,
+}
+
+impl Paths {
+    /// Decides and checks everything, and sends nothing.
+    pub fn decide(session: &mut Session, shipment: Shipment<'_>, loaded: &compose::Loaded) -> Result<Paths, Failure> {
+        let routes = route::all(session, shipment, loaded)?;
+        let directories =
+            shipment.cluster.release.as_ref().map(|release| release.directories.clone()).unwrap_or_default();
+        let mut paths = Paths { routes, directories, trees: BTreeMap::new(), reports: Vec::new() };
+        for route in paths.routes.clone() {
+            let key = &route.path.key;
+            let (action, detail) = paths.prepare(session, shipment, &route)?;
+            let volume =
+                paths.directories.get(key).filter(|known| known.mode.is_volume()).map(|known| known.volume(key));
+            if let Some(volume) = volume.filter(|volume| loaded.spec.volumes.contains_key(volume)) {
+                let why = format!("{key} becomes the volume `{volume}`, and the file has one of that name");
+                return Err(Failure::refused(why).hint("rename one of them"));
+            }
+            paths.reports.push(PathReport { path: key.clone(), action, detail });
+        }
+        let rewritten = paths.rewritten(&loaded.spec);
+        left_data::refuse(shipment.cluster, &paths.routes, &loaded.spec, &rewritten)?;
+        // The nodes need not keep the first content of a volume that is no longer mounted.
+        for (key, known) in &mut paths.directories {
+            known.seed = known.seed.take().filter(|_| rewritten.volumes.contains_key(&known.volume(key)));
+        }
+        for (name, volume) in loaded.spec.volumes.iter().filter(|_| shipment.cluster.here().is_none()) {
+            let is_local = |device: &&String| Path::new(device).starts_with(&loaded.dir) || device.starts_with('.');
+            let note = |device| {
+                format!("volume {name} has the device {device}: that is a path on the node, and is not uploaded")
+            };
+            session.terminal.notes(volume.driver_opts.get("device").filter(is_local).map(note));
+        }
+        Ok(paths)
+    }
+
+    fn prepare(
+        &mut self,
+        session: &mut Session,
+        shipment: Shipment<'_>,
+        route: &Route,
+    ) -> Result<(&'static str, String), Failure> {
+        let (key, is_file) = (&route.path.key, matches!(route.path.kind, Kind::File | Kind::DataFile));
+        let volume = Directory::volume_key(key, is_file);
+        let (directory, report) = match &route.decision {
+            Decision::Inside => {
+                return Ok(("inside", format!("is a part of {}", route.inside.as_ref().map_or("", |(key, _)| key))));
+            }
+            Decision::ReadOnly => return self.prepare_send(session, shipment, route),
+            Decision::Keep(Directory { mode: DirectoryMode::Send, .. }) | Decision::Becomes(DirectoryMode::Send) => {
+                if shipment.cluster.volumes.contains(&volume) && matches!(route.decision, Decision::Becomes(_)) {
+                    session.terminal.notes([format!("volume {volume} is no longer mounted, and is kept")]);
+                }
+                (Directory::of(DirectoryMode::Send), self.prepare_send(session, shipment, route)?)
+            }
+            Decision::Keep(known) if known.mode == DirectoryMode::Host => (known.clone(), stays_on_host(known)),
+            Decision::Keep(known) => {
+                self.warn_if_changed(session, route, known);
+                (
+                    known.clone(),
+                    ("volume", format!("is the volume {}, which apply never overwrites", known.volume(key))),
+                )
+            }
+            Decision::Becomes(DirectoryMode::Host) => {
+                let away = || Failure::usage(format!("{key} cannot stay this host's path: ctl does not run on a node"));
+                let node = shipment
+                    .cluster
+                    .here()
+                    .ok_or_else(|| away().hint("write the node's absolute path in the Compose file"))?;
+                let path = route.path.absolute.to_string_lossy().into_owned();
+                let directory = Directory { path, node: node.name.clone(), ..Directory::of(DirectoryMode::Host) };
+                (directory.clone(), stays_on_host(&directory))
+            }
+            Decision::Becomes(DirectoryMode::Fill) => {
+                let tree = self.list(session, route)?;
+                let fingerprint = tree.fingerprint().map_err(|error| unreadable(key, &error))?;
+                let detail = format!("fills the new volume {volume} once, with {}", contents(&tree));
+                self.trees.insert(key.clone(), if is_file { tree.within_directory() } else { tree });
+                let name = route.path.absolute.file_name().filter(|_| is_file).unwrap_or_default();
+                let path = name.to_string_lossy().into_owned();
+                (Directory { fingerprint, path, ..Directory::of(DirectoryMode::Fill) }, ("fill", detail))
+            }
+            Decision::Becomes(DirectoryMode::Empty) | Decision::StartsEmpty | Decision::Ask => {
+                self.prepare_empty(route)?
+            }
+        };
+        self.directories.insert(key.clone(), directory);
+        Ok(report)
+    }
+
+    fn prepare_empty(&mut self, route: &Route) -> Result<(Directory, (&'static str, String)), Failure> {
+        let key = &route.path.key;
+        if matches!(route.path.kind, Kind::File | Kind::DataFile) && route.decision != Decision::Ask {
+            return Err(Failure::usage(format!("{key} is a file, and cannot start empty"))
+                .hint(format!("use --directory {key}=fill")));
+        }
+        self.trees.insert(key.clone(), Tree::empty().with_directories(&self.below(route, |_| true)));
+        // Whoever has said `empty` knows that this machine's copy is another.
+        let fingerprint = if route.decision == Decision::StartsEmpty { NO_CONTENT.to_owned() } else { String::new() };
+        let report = match route.decision {
+            Decision::Ask => (
+                "undecided",
+                format!("has content and may be written: apply asks, or takes --directory {key}=send, fill or empty"),
+            ),
+            _ => ("empty", format!("becomes the volume {}, which starts empty", Directory::volume_key(key, false))),
+        };
+        Ok((Directory { fingerprint, ..Directory::of(DirectoryMode::Empty) }, report))
+    }
+
+    fn prepare_send(
+        &mut self,
+        session: &mut Session,
+        shipment: Shipment<'_>,
+        route: &Route,
+    ) -> Result<(&'static str, String), Failure> {
+        let (key, kind) = (&route.path.key, route.path.kind);
+        let containers = shipment.cluster.release.iter().flat_map(|release| release.services.values());
+        let was_sent = containers.flat_map(|service| service.container.uploads()).any(|upload| upload.name == *key);
+        if matches!(kind, Kind::MissingFile | Kind::Special) || kind == Kind::Missing && was_sent {
+            let what = if kind == Kind::Special { "is a socket or device" } else { "does not exist on this machine" };
+            if shipment.purpose == Purpose::Plan {
+                self.trees.insert(key.clone(), Tree::empty());
+                return Ok(("missing", format!("{what}, so apply refuses it")));
+            }
+            let hint = "put it there; or, if it is on the nodes, write its absolute path";
+            return Err(Failure::refused(format!("{key} {what}; nothing was applied")).hint(hint));
+        }
+        let tree = self.list(session, route)?;
+        for private in [".env", ".git"].into_iter().filter(|name| tree.contains(name)) {
+            session.terminal.notes([format!("{key} is uploaded with its {private}")]);
+        }
+        let detail = match (kind, route.decision == Decision::ReadOnly && route.path.is_written) {
+            (Kind::Missing, _) => "does not exist on this machine, and is mounted as an empty directory".to_owned(),
+            (_, true) => format!(
+                "is uploaded, {}, and mounted read-only; --directory {key}=send makes it writable",
+                contents(&tree)
+            ),
+            (_, false) => format!("is uploaded with the release: {}", contents(&tree)),
+        };
+        self.trees.insert(key.clone(), tree);
+        Ok(("send", detail))
+    }
+
+    /// The directories below a path that are mounted, too, relative to it.
+    fn below(&self, route: &Route, wanted: impl Fn(&Route) -> bool) -> Vec<PathBuf> {
+        let is_directory =
+            |other: &&Route| matches!(other.path.kind, Kind::Missing | Kind::EmptyDirectory | Kind::Directory);
+        let others =
+            self.routes.iter().filter(is_directory).filter(|other| other.path.key != route.path.key && wanted(other));
+        others
+            .filter_map(|other| other.path.absolute.strip_prefix(&route.path.absolute).ok().map(Path::to_owned))
+            .collect()
+    }
+
+    /// Without what lies in volumes of its own.
+    fn list(&self, session: &mut Session, route: &Route) -> Result<Tree, Failure> {
+        let key = &route.path.key;
+        if let Some(outside) = &route.path.leads_to {
+            let why = format!("{key} leads out of the project's directory, to {}", outside.display());
+            return Err(Failure::refused(why).hint("if that is meant to be uploaded, name it by its own relative path"));
+        }
+        let tree = match route.path.kind {
+            Kind::Missing => Tree::empty(),
+            _ => {
+                Tree::list(&route.path.absolute, &self.volumes_below(route)).map_err(|error| unreadable(key, &error))?
+            }
+        };
+        if let Some(link) = tree.outward_links.first() {
+            let link = Path::new(key).join(link);
+            session.terminal.notes([format!(
+                "{} is a link that leads out of {key}; what it points to is not uploaded",
+                link.display()
+            )]);
+        }
+        Ok(tree.with_directories(&self.below(route, |_| true)))
+    }
+
+    fn volumes_below(&self, route: &Route) -> Vec<PathBuf> {
+        self.below(route, |other| other.mode().is_some_and(|mode| mode != DirectoryMode::Send))
+    }
+
+    fn warn_if_changed(&self, session: &mut Session, route: &Route, known: &Directory) {
+        let (key, has_content) =
+            (&route.path.key, matches!(route.path.kind, Kind::Directory | Kind::File | Kind::DataFile));
+        let now = || Tree::list(&route.path.absolute, &self.volumes_below(route)).and_then(|tree| tree.fingerprint());
+        let is_other = || known.fingerprint == NO_CONTENT || now().ok().is_none_or(|now| now != known.fingerprint);
+        if has_content && !known.fingerprint.is_empty() && is_other() {
+            session.terminal.notes([format!(
+                "{key} has changed on this machine since it became a volume, and the change is not sent; `ctl cp` copies \
+                 files into it, and --directory {key}=send replaces it by this machine's copy in every release"
+            )]);
+        }
+    }
+
+    /// The spec as far as it is known before anything is uploaded, for the question of permissions.
+    pub fn rewritten(&self, spec: &ProjectSpec) -> ProjectSpec {
+        mounts::rewrite(spec, &self.routes, &self.directories, &BTreeMap::new())
+    }
+
+    /// Uploads what is to be uploaded, and returns the spec with it.
+    pub async fn send(
+        &mut self,
+        session: &mut Session,
+        shipment: Shipment<'_>,
+        spec: &ProjectSpec,
+    ) -> Result<ProjectSpec, Failure> {
+        let mut uploads = BTreeMap::new();
+        for route in &self.routes {
+            let key = &route.path.key;
+            let Some(tree) = self.trees.remove(key) else { continue };
+            let keep = match route.mode() {
+                Some(DirectoryMode::Send) if route.path.is_written => Keep::Owners,
+                Some(DirectoryMode::Fill) => Keep::All,
+                _ => Keep::Little,
+            };
+            let digest = Box::pin(store(session, shipment, key, tree, keep)).await?;
+            let is_missing = route.path.kind == Kind::Missing && route.mode().is_none_or(|mode| !mode.is_volume());
+            let upload = Upload { name: if is_missing { format!("{key} (missing)") } else { key.clone() }, digest };
+            match self.directories.get_mut(key).filter(|directory| directory.mode.is_volume()) {
+                Some(directory) => directory.seed = Some(upload),
+                None => _ = uploads.insert(key.clone(), upload),
+            }
+        }
+        Ok(mounts::rewrite(spec, &self.routes, &self.directories, &uploads))
+    }
+}
+
+/// The fingerprint of a directory that was empty or missing.
+const NO_CONTENT: &str = "empty";
+
+fn stays_on_host(directory: &Directory) -> (&'static str, String) {
+    let place = if directory.node.is_empty() {
+        "its node".to_owned()
+    } else {
+        format!("{}, and its services run there", directory.node)
+    };
+    ("host", format!("stays {} on {place}", directory.path))
+}
+
+fn contents(tree: &Tree) -> String {
+    format!("{} file{}, {}", tree.files, plural(tree.files as u64), with_unit(tree.bytes))
+}
+
+fn unreadable(key: &str, error: &io::Error) -> Failure {
+    let failure = Failure::refused(format!("{key} cannot be uploaded: {error}"));
+    match error.kind() {
+        io::ErrorKind::FileTooLarge => {
+            failure.hint("put it into an image; or onto a node, and write its absolute path")
+        }
+        _ => failure.hint("nothing was applied"),
+    }
+}
+
+/// Stores an archive as a sealed blob, or as an artifact if it is too large for that. Returns its digest.
+async fn store(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    key: &str,
+    tree: Tree,
+    keep: Keep,
+) -> Result<String, Failure> {
+    let scratch = upload::scratch_dir(session);
+    let pack = move || {
+        let mut file = tempfile::spooled_tempfile_in(BLOB_MAX_BYTES, scratch);
+        let digest = tree.pack(keep, &mut file)?;
+        Ok((file.stream_position()?, file, digest))
+    };
+    let (size, mut file, digest) = blocking(pack).await.map_err(|error| unreadable(key, &error))?;
+    if size <= BLOB_MAX_BYTES as u64 {
+        let mut bytes = Vec::new();
+        file.rewind().and_then(|()| file.read_to_end(&mut bytes)).map_err(|error| unreadable(key, &error))?;
+        return Ok(match shipment.purpose {
+            Purpose::Apply => shipment.client.put_blob(v1::BlobKind::Secret, bytes).await?,
+            Purpose::Plan => shipment.client.digest(v1::BlobKind::Secret, bytes).await?,
+        });
+    }
+    if shipment.purpose == Purpose::Apply {
+        let file = file.into_file().map_err(|error| unreadable(key, &error))?;
+        let write = Arc::new(move |_: &str, out: &mut dyn io::Write| {
+            (&file).rewind().and_then(|()| io::copy(&mut &file, out)).map(drop)
+        });
+        let (manifest, sizes) = (Manifest::of_directory(key, &digest), [(digest.clone(), size)].into());
+        upload::artifact(&mut session.terminal, shipment, &manifest, sizes, write).await?;
+    }
+    Ok(digest)
+}

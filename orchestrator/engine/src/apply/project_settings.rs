@@ -1,0 +1,109 @@
+//! Changes the permissions, registry logins and stored secrets of a project, or those that all projects share.
+
+use proto_model::id::ProjectName;
+use proto_model::limits::PROJECT_SETTINGS_MAX;
+use proto_model::needs::words;
+use proto_model::spec::ProjectSpec;
+use std::sync::Arc;
+
+use super::done;
+use crate::model::{ProjectSettings, SettingsChange, StoredSecret};
+use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
+
+pub(super) fn change(state: &mut State, project: Option<&ProjectName>, change: &SettingsChange) -> Outcome {
+    let before = state.settings_of(project).cloned().unwrap_or_default();
+    match changed(state, before.clone(), change) {
+        Err(why) => Outcome::Rejected(Rejection::WrongState(why)),
+        Ok(after) => {
+            let changed = after != before;
+            put(state, project, after);
+            done(state, changed)
+        }
+    }
+}
+
+fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange) -> Result<ProjectSettings, String> {
+    match change {
+        SettingsChange::Permissions { grant, revoke } => settings.granted = &(&settings.granted | grant) - revoke,
+        SettingsChange::PutLogin { registry, login } => _ = settings.logins.insert(registry.clone(), login.clone()),
+        SettingsChange::RemoveLogin { registry } => {
+            let none = || {
+                format!(
+                    "there is no such login for {registry}; `ctl registry list` shows them, and one of a project needs -p"
+                )
+            };
+            settings.logins.remove(registry).ok_or_else(none)?;
+        }
+        SettingsChange::PutSecret { name, digest, replace } => match settings.secrets.get(name) {
+            Some(known) if known.digest == *digest => {}
+            Some(_) if !replace => return Err(format!("secret `{name}` exists, with other content; use --replace")),
+            _ => {
+                _ = settings
+                    .secrets
+                    .insert(name.clone(), StoredSecret { digest: digest.clone(), created_at: state.wall })
+            }
+        },
+        SettingsChange::RemoveSecret { name } => {
+            let none = || format!("there is no such secret `{name}`; `ctl secret list` shows them");
+            settings.secrets.remove(name).ok_or_else(none)?;
+        }
+        SettingsChange::Pulled { image, digest } => {
+            if settings.pulled.len() >= PROJECT_SETTINGS_MAX {
+                settings.pulled.pop_first();
+            }
+            settings.pulled.insert(image.clone(), digest.clone());
+        }
+    }
+    if settings.logins.len().max(settings.secrets.len()) > PROJECT_SETTINGS_MAX {
+        return Err(format!("at most {PROJECT_SETTINGS_MAX} secrets and as many logins are allowed; remove some"));
+    }
+    if settings.blobs().any(|digest| state.blob(digest).is_none()) {
+        return Err("its content was not stored; try again".to_owned());
+    }
+    Ok(settings)
+}
+
+fn put(state: &mut State, project: Option<&ProjectName>, settings: ProjectSettings) {
+    match settings == ProjectSettings::default() {
+        true => state.project_settings.remove(&project.cloned()),
+        false => state.project_settings.insert(project.cloned(), Arc::new(settings)),
+    };
+}
+
+/// What `ctl pull` has fetched counts for one release. After a rollback, the next apply does not try it again.
+pub(super) fn forget_pulled(state: &mut State, spec: &ProjectSpec) {
+    let Some(settings) = state.settings_of(Some(&spec.name)).filter(|settings| !settings.pulled.is_empty()) else {
+        return;
+    };
+    let mut settings = settings.clone();
+    for service in spec.services.values() {
+        settings.pulled.get_mut(&service.container.image).into_iter().for_each(String::clear);
+    }
+    put(state, Some(&spec.name), settings);
+}
+
+/// After a restore without the sealing key.
+pub(super) fn forget_sealed(state: &mut State) {
+    for (project, settings) in state.project_settings.clone() {
+        put(state, project.as_ref(), ProjectSettings { granted: settings.granted.clone(), ..Default::default() });
+    }
+}
+
+/// The call, object and detail for the audit.
+pub(super) fn describe(change: &SettingsChange) -> (&'static str, String, String) {
+    match change {
+        SettingsChange::Permissions { grant, revoke } => {
+            let parts = [("grant", grant), ("revoke", revoke)].into_iter().filter(|(_, some)| !some.is_empty());
+            let detail = Vec::from_iter(parts.map(|(verb, some)| format!("{verb} {}", words(some)))).join("; ");
+            ("SetPermissions", "permissions".to_owned(), detail)
+        }
+        SettingsChange::PutLogin { registry, login } => {
+            ("PutLogin", format!("registry/{registry}"), format!("as {}", login.username))
+        }
+        SettingsChange::RemoveLogin { registry } => ("RemoveLogin", format!("registry/{registry}"), String::new()),
+        SettingsChange::PutSecret { name, .. } => ("PutSecret", format!("secret/{name}"), String::new()),
+        SettingsChange::RemoveSecret { name } => ("RemoveSecret", format!("secret/{name}"), String::new()),
+        SettingsChange::Pulled { image, digest } => ("PullImage", format!("image/{image}"), digest.clone()),
+    }
+}

@@ -1,0 +1,157 @@
+//! Shipped images stay while a release uses them, belong to one project, and are kept on two nodes.
+
+use proto_model::artifact::{ArtifactOrigin, ImageManifest, Manifest};
+use proto_model::id::{BlobDigest, NodeId, ProjectName};
+use proto_model::needs::{Ability, Permission};
+use proto_model::node::NodeInfo;
+use proto_model::spec::{ContainerSpec, Directory, DirectoryMode, Mount, MountSource, ProjectSpec, ServiceSpec};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::world::World;
+use crate::Command;
+use crate::artifacts::{Chore, chores, next_holders, sources};
+use crate::model::{ArtifactChange, ArtifactKey, SettingsChange};
+use crate::outcome::{Outcome, Rejection};
+use crate::state::SHIPPING;
+
+fn digest(digit: char) -> String {
+    format!("sha256:{}", digit.to_string().repeat(64))
+}
+
+fn project(name: &str) -> ProjectName {
+    name.parse().expect("a name")
+}
+
+fn image(config: char, layer: char) -> Manifest {
+    let (config, layers) = (digest(config), vec![digest(layer)]);
+    let one = ImageManifest { platform: "linux/amd64".into(), config, layers, engine_id: digest('e'), created_ms: 1 };
+    Manifest::of_images("web:1", ArtifactOrigin::Built, vec![one])
+}
+
+fn held(name: &str, manifest: Manifest, node: u64) -> Command {
+    let change = ArtifactChange::AddHolder { manifest, node: NodeId(node) };
+    Command::ChangeArtifact { project: project(name), change }
+}
+
+fn three_nodes() -> World {
+    let mut world = World::of_version(SHIPPING, None);
+    for id in 1..=3 {
+        let info = NodeInfo {
+            id: NodeId(id),
+            hostname: format!("h{id}"),
+            agent_version: String::new(),
+            engine_version: String::new(),
+            os: "linux".to_owned(),
+            arch: "x86_64".to_owned(),
+            cpu_millis: 4_000,
+            memory_bytes: 8 << 30,
+            addresses: Vec::new(),
+            labels: BTreeMap::new(),
+            features: [Ability::Artifacts.feature().to_owned()].into(),
+            wireguard: None,
+            routes: Vec::new(),
+        };
+        world.done(Command::RegisterNode { info });
+    }
+    world
+}
+
+fn release(world: &mut World, id: char) {
+    let container = ContainerSpec { image: "web:1".to_owned(), image_id: digest(id), ..ContainerSpec::default() };
+    let service = ServiceSpec { container: Arc::new(container), replicas: 1, ..ServiceSpec::default() };
+    let spec = ProjectSpec {
+        name: project("shop"),
+        services: [("web".parse().expect("a name"), service)].into(),
+        volumes: BTreeMap::new(),
+        networks: BTreeSet::new(),
+        directories: BTreeMap::new(),
+    };
+    let outcome = world.say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false });
+    assert!(matches!(outcome, Outcome::Project { .. }), "{outcome:?}");
+}
+
+#[test]
+fn a_pinned_image_is_imported_and_copied_until_two_nodes_have_it() {
+    let (mut world, key) = (three_nodes(), ArtifactKey::of(&project("shop"), &digest('a')));
+    release(&mut world, 'a');
+    assert_eq!(chores(&world.0), [(key.clone(), Chore::Import("web:1".to_owned()))].into());
+    world.done(held("shop", image('a', '1'), 2));
+    assert_eq!(chores(&world.0), [(key.clone(), Chore::Copy)].into());
+    let artifact = world.0.artifact(&key).expect("it is recorded");
+    assert_eq!(next_holders(&world.0, &key.project, artifact), [NodeId(1), NodeId(3)]);
+    world.done(held("shop", image('a', '1'), 3));
+    assert_eq!(chores(&world.0), [].into());
+    let change = ArtifactChange::RemoveHolder { id: digest('a'), node: NodeId(2) };
+    world.done(Command::ChangeArtifact { project: project("shop"), change });
+    assert_eq!(chores(&world.0), [(key, Chore::Copy)].into());
+    assert_eq!(world.replayed(), world.0);
+}
+
+#[test]
+fn only_what_no_kept_release_uses_and_nobody_has_sent_since_is_forgotten() {
+    let mut world = three_nodes();
+    let forget = |world: &World, id: char| {
+        let modified = world.0.artifact(&ArtifactKey::of(&project("shop"), &digest(id))).expect("recorded").modified;
+        Command::ChangeArtifact {
+            project: project("shop"),
+            change: ArtifactChange::Forget { id: digest(id), modified },
+        }
+    };
+    for id in ['a', 'b', 'c'] {
+        world.done(held("shop", image(id, '1'), 1));
+    }
+    release(&mut world, 'a');
+    release(&mut world, 'b');
+    assert!(!world.done(forget(&world, 'a')), "a rollback needs it");
+    let late = forget(&world, 'c');
+    world.done(held("shop", image('c', '1'), 1));
+    assert!(!world.done(late), "an apply is about to use it");
+    assert!(world.done(forget(&world, 'c')));
+}
+
+#[test]
+fn a_digest_gives_neither_another_projects_layer_nor_other_content() {
+    let mut world = three_nodes();
+    world.done(held("shop", image('a', '1'), 1));
+    assert_eq!(sources(&world.0, &project("shop"), &digest('1')), [(NodeId(1), digest('a'))].into());
+    assert_eq!(sources(&world.0, &project("blog"), &digest('1')), [].into());
+    assert!(matches!(world.refused(held("shop", image('a', '2'), 2)), Rejection::WrongState(_)));
+}
+
+#[test]
+fn grants_are_per_project_and_a_secret_needs_its_content() {
+    let mut world = three_nodes();
+    let change = |change| Command::ChangeSettings { project: Some(project("shop")), change };
+    let build = || BTreeSet::from([Permission::Build]);
+    assert!(world.done(change(SettingsChange::Permissions { grant: build(), revoke: BTreeSet::new() })));
+    assert_eq!(world.0.settings_of(Some(&project("shop"))).expect("it has a grant").granted, build());
+    assert!(world.0.settings_of(Some(&project("blog"))).is_none());
+    let lost = SettingsChange::PutSecret { name: "key".into(), digest: BlobDigest("0".repeat(64)), replace: false };
+    assert!(matches!(world.refused(change(lost)), Rejection::WrongState(_)));
+    assert!(world.done(change(SettingsChange::Permissions { grant: BTreeSet::new(), revoke: build() })));
+    assert!(world.0.settings_of(Some(&project("shop"))).is_none(), "nothing is left of it");
+}
+
+#[test]
+fn an_old_ctl_cannot_replace_the_volume_of_a_directory_by_its_own_path() {
+    let mut world = three_nodes();
+    let put = |source, directories| {
+        let mounts = vec![Mount { source, target: "/data".to_owned(), read_only: false, selinux: None }];
+        let container = ContainerSpec { image: "db:1".to_owned(), mounts, ..ContainerSpec::default() };
+        let service = ServiceSpec { container: Arc::new(container), replicas: 1, ..ServiceSpec::default() };
+        let spec = ProjectSpec {
+            name: project("shop"),
+            services: [("db".parse().expect("a name"), service)].into(),
+            volumes: [("dir-data".to_owned(), Default::default())].into(),
+            networks: BTreeSet::new(),
+            directories,
+        };
+        Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false }
+    };
+    let volume = MountSource::Volume { name: "dir-data".to_owned(), nocopy: true, subpath: None };
+    let outcome = world.say(put(volume, [("./data".to_owned(), Directory::of(DirectoryMode::Empty))].into()));
+    assert!(matches!(outcome, Outcome::Project { .. }), "{outcome:?}");
+    let path = MountSource::Bind { path: "/home/ada/shop/data".to_owned(), create: true, propagation: None };
+    assert!(format!("{:?}", world.refused(put(path, BTreeMap::new()))).contains("as new as the cluster"));
+}

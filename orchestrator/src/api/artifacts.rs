@@ -1,0 +1,142 @@
+//! The calls that bring images and directories into the cluster: uploads, and builds on a node.
+
+use proto::artifact::{Manifest, repository};
+use proto::convert::{checked_manifest, parsed};
+use proto::id::ProjectName;
+use proto::needs::Permission;
+use proto::streams::{Action, Input, Output};
+use proto::v1;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Status, Streaming};
+
+use super::changes::invalid;
+use super::deployment::artifact_view;
+use super::nodes::named;
+use super::volume_copy::{opening, wrong_opening};
+use super::{Api, Flow, refusal};
+use crate::access::CallContext;
+use crate::artifacts::Delivery;
+use crate::engine::model::ArtifactKey;
+use crate::engine::{Command, artifacts};
+use crate::switchboard::call::SILENCE_MAX;
+
+type Inputs = Streaming<v1::StreamInput>;
+type Outputs = mpsc::Sender<Result<v1::StreamOutput, Status>>;
+
+/// Nodes that are offered an upload, one after the other.
+const NODES_OFFERED: usize = 8;
+
+impl Api {
+    pub(super) async fn open_upload(&self, request: Request<Inputs>) -> Result<Flow<v1::StreamOutput>, Status> {
+        let (call, action, inputs) = opening(request).await?;
+        let Action::PutArtifact(put) = action else { return Err(wrong_opening("`put_artifact`")) };
+        let project: ProjectName = parsed("project", &put.project).map_err(invalid)?;
+        let manifest = checked_manifest(put.manifest.clone()).map_err(invalid)?;
+        artifacts::admit(&self.present(), &project, &manifest).map_err(Status::failed_precondition)?;
+        let note = call.note(project.as_str(), format!("artifact/{}", manifest.name), manifest.id.clone());
+        self.change(&call, None, Command::NoteAccess { note }).await?;
+        let (api, (sender, outputs)) = (self.clone(), mpsc::channel(2));
+        tokio::spawn(async move {
+            let stored = tokio::select! {
+                stored = Box::pin(api.store(&project, &manifest, put, inputs, &sender)) => stored,
+                () = api.stop.cancelled() => Err(Status::unavailable("the server is going down")),
+                () = sender.closed() => return,
+            };
+            let problem = stored.err().map(|status| status.message().to_owned()).unwrap_or_default();
+            let end = v1::StreamEnd { exit_code: (!problem.is_empty()).into(), problem };
+            // The client may have gone.
+            let _ = sender.send(Ok(Output::End(end).into())).await;
+        });
+        Ok(Box::pin(ReceiverStream::new(outputs)))
+    }
+
+    async fn store(
+        &self,
+        project: &ProjectName,
+        manifest: &Manifest,
+        put: v1::PutArtifactAction,
+        mut inputs: Inputs,
+        outputs: &Outputs,
+    ) -> Result<(), Status> {
+        let mut begun = Err(Status::failed_precondition("no node is up that can keep it; see `ctl get nodes`"));
+        for node in artifacts::candidates(&self.present(), project, manifest).into_iter().take(NODES_OFFERED) {
+            begun = Delivery::begin(&self.artifacts, project, manifest, node, put.sizes.clone()).await;
+            if begun.is_ok() {
+                break;
+            }
+        }
+        let mut delivery = begun?;
+        let layers = Vec::from_iter(delivery.wanted.iter().filter(|layer| !delivery.has_source(layer)).cloned());
+        let ready = v1::StreamReady { layers: layers.clone(), ..Default::default() };
+        outputs.send(Ok(Output::Ready(ready).into())).await.map_err(|_| Status::cancelled("the client has gone"))?;
+        for layer in delivery.wanted.clone() {
+            match layers.contains(&layer) {
+                true => pass_on_layer(&mut inputs, &mut delivery).await?,
+                false => delivery.send_from_holder(&layer).await?,
+            }
+        }
+        delivery.finish().await?;
+        self.artifacts.replicate(&ArtifactKey::of(project, &manifest.id)).await
+    }
+
+    pub(super) async fn open_build(&self, request: Request<Inputs>) -> Result<Flow<v1::StreamOutput>, Status> {
+        let (call, action, inputs) = opening(request).await?;
+        let Action::Build(build) = action else { return Err(wrong_opening("`build`")) };
+        let project = self.may_build(&call, &build.project)?;
+        let node = named(&self.present(), &build.node)?;
+        let host = self.present().node_name(node);
+        let note = call.note(project.as_str(), format!("node/{host}"), "build".to_owned());
+        self.change(&call, None, Command::NoteAccess { note }).await?;
+        let open = v1::StreamOpen { action: Some(Action::Build(build)), ..Default::default() };
+        let opened = self.switchboard.open_stream(node, open).await.map_err(|error| error.status(&host))?;
+        Ok(self.relay(inputs, opened, host))
+    }
+
+    pub(super) async fn keep_build(
+        &self,
+        call: &CallContext,
+        request: v1::ImportBuildRequest,
+    ) -> Result<v1::Artifact, Status> {
+        let project = self.may_build(call, &request.project)?;
+        if !request.built_as.starts_with(&format!("{}:", repository(&project))) {
+            return Err(refusal::wrong_field("built_as", &format!("must be in {}", repository(&project)), ""));
+        }
+        let node = named(&self.present(), &request.node)?;
+        let manifest = self.artifacts.import(&project, node, &request.built_as, &request.name).await?;
+        let manifest = manifest.ok_or_else(|| Status::not_found("the node has no such image"))?;
+        let key = ArtifactKey::of(&project, &manifest.id);
+        self.artifacts.replicate(&key).await?;
+        self.artifact(&key)
+    }
+
+    pub(super) fn artifact(&self, key: &ArtifactKey) -> Result<v1::Artifact, Status> {
+        let state = self.present();
+        state
+            .artifact(key)
+            .map(|found| artifact_view(&state, found))
+            .ok_or_else(|| Status::not_found("it is forgotten"))
+    }
+
+    fn may_build(&self, call: &CallContext, project: &str) -> Result<ProjectName, Status> {
+        let project: ProjectName = parsed("project", project).map_err(invalid)?;
+        if call.caller().is_admin() || self.present().granted(&project).contains(&Permission::Build) {
+            return Ok(project);
+        }
+        let why = format!(
+            "project {project} may not build on nodes; ask an admin for `ctl permission grant build -p {project}`"
+        );
+        Err(call.refused(project.as_str(), String::new(), Status::permission_denied(why)))
+    }
+}
+
+async fn pass_on_layer(inputs: &mut Inputs, delivery: &mut Delivery<'_>) -> Result<(), Status> {
+    loop {
+        let next = tokio::time::timeout(SILENCE_MAX, inputs.message()).await;
+        match next.map_err(|_| Status::deadline_exceeded("the upload has stalled"))??.and_then(|next| next.input) {
+            Some(data @ Input::Data(_)) => delivery.send(data).await?,
+            Some(eof @ Input::Eof(_)) => return delivery.send(eof).await,
+            _ => return Err(Status::invalid_argument("the upload ends in the middle of a layer")),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Sends one node the layers of one manifest that it lacks. They pass through this server and are never stored here.
+
+use proto::artifact::Manifest;
+use proto::id::{NodeId, ProjectName};
+use proto::streams::{Action, Input, Output};
+use proto::v1;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tonic::Status;
+
+use super::Artifacts;
+use crate::engine::artifacts;
+use crate::engine::model::ArtifactChange;
+use crate::switchboard::call::{NodeCall, SILENCE_MAX};
+
+/// A node is silent while it reads or syncs gigabytes.
+const DISK_WITHIN: Duration = Duration::from_secs(900);
+
+#[derive(Debug)]
+pub struct Delivery<'a> {
+    artifacts: &'a Artifacts,
+    project: &'a ProjectName,
+    manifest: &'a Manifest,
+    node: NodeId,
+    call: NodeCall,
+    /// The layers that the node lacks, in the order in which it expects them.
+    pub wanted: Vec<String>,
+}
+
+impl<'a> Delivery<'a> {
+    /// Fails if the node has no room for those of `sizes` that it lacks.
+    pub async fn begin(
+        artifacts: &'a Artifacts,
+        project: &'a ProjectName,
+        manifest: &'a Manifest,
+        node: NodeId,
+        sizes: BTreeMap<String, u64>,
+    ) -> Result<Delivery<'a>, Status> {
+        let action = v1::PutArtifactAction { project: project.to_string(), manifest: Some(manifest.into()), sizes };
+        let mut call = artifacts.open(node, Action::PutArtifact(action)).await?;
+        let Output::Ready(ready) = call.next(SILENCE_MAX).await? else { return Err(call.failed(&"it is not ready")) };
+        let listed = manifest.layers();
+        if ready.layers.iter().any(|layer| !listed.contains(layer.as_str())) {
+            return Err(call.failed(&"it asks for a layer of something else"));
+        }
+        let delivery = Delivery { artifacts, project, manifest, node, call, wanted: ready.layers };
+        if !delivery.wanted.is_empty() {
+            delivery.withdraw(node, &manifest.id).await?;
+        }
+        Ok(delivery)
+    }
+
+    /// A node that lacks a layer is no holder, whatever the record says.
+    async fn withdraw(&self, node: NodeId, id: &str) -> Result<(), Status> {
+        let key = crate::engine::model::ArtifactKey::of(self.project, id);
+        if !self.artifacts.state().artifact(&key).is_some_and(|artifact| artifact.holders.contains(&node)) {
+            return Ok(());
+        }
+        self.artifacts.record(self.project, ArtifactChange::RemoveHolder { id: key.id, node }).await
+    }
+
+    fn sources(&self, layer: &str) -> impl Iterator<Item = (NodeId, String)> + use<> {
+        let mut sources = artifacts::sources(&self.artifacts.state(), self.project, layer);
+        sources.remove(&self.node);
+        sources.into_iter()
+    }
+
+    pub fn has_source(&self, layer: &str) -> bool {
+        self.sources(layer).next().is_some()
+    }
+
+    /// Passes on a part of a layer. After its `Eof`, waits until the node has accepted the layer.
+    pub async fn send(&mut self, input: Input) -> Result<(), Status> {
+        let is_last = matches!(input, Input::Eof(_));
+        self.call.send(input).await?;
+        if is_last { self.call.next(DISK_WITHIN).await.map(drop) } else { Ok(()) }
+    }
+
+    pub async fn send_from_holder(&mut self, layer: &str) -> Result<(), Status> {
+        let mut failure = Status::not_found(format!("no node that is up has layer {layer}"));
+        for (source, id) in self.sources(layer) {
+            // Until the first byte is passed on, another holder can take over.
+            let first = async {
+                let mut reader = self.read(source, layer, false).await?;
+                Ok::<_, Status>((reader.next(SILENCE_MAX).await?, reader))
+            };
+            let (sent, may_go_on) = match first.await {
+                Ok((first, reader)) => (self.pass_on(first, reader).await, false),
+                Err(status) => (Err(status), true),
+            };
+            let Err(status) = sent else { return Ok(()) };
+            if self.is_damaged(source, layer).await {
+                self.withdraw(source, &id).await?;
+            }
+            failure = status;
+            if !may_go_on {
+                break;
+            }
+        }
+        Err(failure)
+    }
+
+    async fn pass_on(&mut self, mut next: Output, mut reader: NodeCall) -> Result<(), Status> {
+        while let Output::Data(data) = next {
+            self.send(Input::Data(data)).await?;
+            next = reader.next(SILENCE_MAX).await?;
+        }
+        self.send(Input::Eof(true)).await
+    }
+
+    async fn read(&self, source: NodeId, layer: &str, verify: bool) -> Result<NodeCall, Status> {
+        let action = v1::ReadLayerAction { project: self.project.to_string(), digest: layer.to_owned(), verify };
+        self.artifacts.open(source, Action::ReadLayer(action)).await
+    }
+
+    /// Whether the holder itself finds the layer missing or damaged. One that does not answer may still have it.
+    async fn is_damaged(&self, source: NodeId, layer: &str) -> bool {
+        let Ok(mut check) = self.read(source, layer, true).await else { return false };
+        check.next(DISK_WITHIN).await.is_err_and(|status| status.code() == tonic::Code::FailedPrecondition)
+    }
+
+    /// Records the node as a holder, once it says that it has everything.
+    pub async fn finish(mut self) -> Result<(), Status> {
+        let Output::End(_) = self.call.next(DISK_WITHIN).await? else {
+            return Err(self.call.failed(&"it is not done"));
+        };
+        let change = ArtifactChange::AddHolder { manifest: self.manifest.clone(), node: self.node };
+        self.artifacts.record(self.project, change).await
+    }
+}

@@ -1,0 +1,160 @@
+//! Moves artifacts between nodes through the switchboard, and records who has them. `engine::artifacts` decides.
+//!
+//! # Guarantees
+//! A node is recorded as a holder only after it has verified and synced every layer. Nodes never ask for a layer by its
+//! digest: the server sends them the layers of one manifest, from holders of the same project.
+
+mod chores;
+mod delivery;
+
+use proto::artifact::Manifest;
+use proto::convert::checked_manifest;
+use proto::id::{NodeId, ProjectName};
+use proto::streams::{Action, Output};
+use proto::v1;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+use tonic::Status;
+
+use crate::engine::model::{Artifact, ArtifactChange, ArtifactKey};
+use crate::engine::{Command, Outcome, State, artifacts};
+use crate::raft::{Applied, RaftHandle};
+use crate::switchboard::Switchboard;
+pub use chores::run;
+pub use delivery::Delivery;
+
+/// Nodes that are asked for an image without a record, and that are tried for a copy.
+const NODES_TRIED: usize = 16;
+/// A node is silent while it saves and compresses an image.
+const IMPORT_WITHIN: Duration = Duration::from_secs(3_600);
+
+type Turn = tokio::sync::Mutex<()>;
+/// An artifact, and the node that it is sent to; none for an import.
+type Transfer = (ArtifactKey, Option<NodeId>);
+
+#[derive(Debug, Clone)]
+pub struct Artifacts {
+    raft: RaftHandle,
+    switchboard: Switchboard,
+    /// So that one artifact is imported, or sent to one node, once at a time.
+    turns: Arc<Mutex<BTreeMap<Transfer, Weak<Turn>>>>,
+}
+
+impl Artifacts {
+    pub fn new(raft: RaftHandle, switchboard: Switchboard) -> Artifacts {
+        Artifacts { raft, switchboard, turns: Arc::default() }
+    }
+
+    pub fn switchboard(&self) -> &Switchboard {
+        &self.switchboard
+    }
+
+    fn state(&self) -> Arc<State> {
+        self.raft.state().borrow().clone()
+    }
+
+    async fn turn(&self, key: &ArtifactKey, node: Option<NodeId>) -> tokio::sync::OwnedMutexGuard<()> {
+        let turn = {
+            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+            turns.retain(|_, turn| turn.strong_count() > 0);
+            let turn = turns.get(&(key.clone(), node)).and_then(Weak::upgrade).unwrap_or_default();
+            turns.insert((key.clone(), node), Arc::downgrade(&turn));
+            turn
+        };
+        turn.lock_owned().await
+    }
+
+    /// The record, if a node that is up has the artifact.
+    fn available(&self, key: &ArtifactKey) -> Option<Arc<Artifact>> {
+        let state = self.state();
+        state.artifact(key).filter(|artifact| state.live_holders(artifact).next().is_some()).cloned()
+    }
+
+    /// Makes `node` a holder of what one of its tasks uses.
+    pub async fn fetch(&self, key: &ArtifactKey, name: &str, node: NodeId) -> Result<(), Status> {
+        let artifact = self.find(key, name).await?;
+        self.copy(&key.project, &artifact.manifest, node).await
+    }
+
+    /// Has the holders confirm that they still have it, and then makes the copies that are missing.
+    pub async fn keep(&self, key: &ArtifactKey) -> Result<(), Status> {
+        let gone = || Status::not_found(format!("no node that is up has {}", key.id));
+        let artifact = self.available(key).ok_or_else(gone)?;
+        let holders = Vec::from_iter(self.state().live_holders(&artifact).take(proto::limits::ARTIFACT_COPIES));
+        let confirmations = holders.iter().map(|node| self.copy(&key.project, &artifact.manifest, *node));
+        if futures_util::future::join_all(confirmations).await.iter().all(Result::is_err) {
+            return Err(gone());
+        }
+        self.replicate(key).await
+    }
+
+    /// Copies it until enough nodes have it. Fails if another copy is wanted and every node that could take it fails.
+    pub async fn replicate(&self, key: &ArtifactKey) -> Result<(), Status> {
+        let (mut failed, mut failure) = (Vec::new(), None);
+        while let Some(artifact) = self.available(key) {
+            let nodes = artifacts::next_holders(&self.state(), &key.project, &artifact);
+            match nodes.iter().take(NODES_TRIED).find(|node| !failed.contains(*node)) {
+                None if nodes.is_empty() => break,
+                None => return failure.map_or(Ok(()), Err),
+                Some(node) => {
+                    failure = self.copy(&key.project, &artifact.manifest, *node).await.err().or(failure);
+                    failed.push(*node);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The record; if there is none, the first node that has the image in its engine stores it.
+    async fn find(&self, key: &ArtifactKey, name: &str) -> Result<Arc<Artifact>, Status> {
+        let _turn = self.turn(key, None).await;
+        let mut failure = Status::not_found("no node that is up has it");
+        let mut nodes = artifacts::import_nodes(&self.state(), &key.project).into_iter().take(NODES_TRIED);
+        loop {
+            if let Some(artifact) = self.available(key) {
+                return Ok(artifact);
+            }
+            let Some(node) = nodes.next() else { return Err(failure) };
+            failure = self.import(&key.project, node, &key.id, name).await.err().unwrap_or(failure);
+        }
+    }
+
+    /// Has a node store an image of its engine. `None` if it has no such image.
+    pub async fn import(
+        &self,
+        project: &ProjectName,
+        node: NodeId,
+        reference: &str,
+        name: &str,
+    ) -> Result<Option<Manifest>, Status> {
+        let (reference, name) = (reference.to_owned(), name.to_owned());
+        let action = Action::Import(v1::ImportAction { project: project.to_string(), reference, name });
+        let mut call = self.open(node, action).await?;
+        let Output::Manifest(manifest) = call.next(IMPORT_WITHIN).await? else { return Ok(None) };
+        let manifest = checked_manifest(Some(manifest)).map_err(|error| call.failed(&error))?;
+        self.record(project, ArtifactChange::AddHolder { manifest: manifest.clone(), node }).await?;
+        Ok(Some(manifest))
+    }
+
+    async fn open(&self, node: NodeId, action: Action) -> Result<crate::switchboard::call::NodeCall, Status> {
+        self.switchboard.call(node, self.state().node_name(node), action).await
+    }
+
+    async fn copy(&self, project: &ProjectName, manifest: &Manifest, node: NodeId) -> Result<(), Status> {
+        let _turn = self.turn(&ArtifactKey::of(project, &manifest.id), Some(node)).await;
+        let mut delivery = Delivery::begin(self, project, manifest, node, BTreeMap::new()).await?;
+        for layer in delivery.wanted.clone() {
+            delivery.send_from_holder(&layer).await?;
+        }
+        delivery.finish().await
+    }
+
+    async fn record(&self, project: &ProjectName, change: ArtifactChange) -> Result<(), Status> {
+        match self.raft.propose(None, Command::ChangeArtifact { project: project.clone(), change }).await {
+            Ok(Applied { outcome: Outcome::Rejected(why), .. }) => Err(Status::failed_precondition(why.to_string())),
+            Ok(_) => Ok(()),
+            Err(error) => Err(Status::unavailable(error.to_string())),
+        }
+    }
+}

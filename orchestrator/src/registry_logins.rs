@@ -1,0 +1,59 @@
+//! Unseals a project's registry login for one pull. Nothing leaves this server before the audit has it.
+
+use proto::id::ProjectName;
+use proto::image_name::registry;
+use proto::needs::Permission;
+use proto::v1;
+use tonic::Status;
+use zeroize::Zeroizing;
+
+use crate::access::CallContext;
+use crate::engine::model::StoredLogin;
+use crate::engine::{Command, Outcome};
+use crate::pki::sealer::Sealer;
+use crate::raft::{Applied, RaftHandle};
+
+/// Random bytes before a stored password. Any deployer can mount a secret whose digest it knows, and can have digests
+/// computed, so a password must not have the digest of its own text.
+const SALT_BYTES: usize = 16;
+
+/// The content of the blob in which a password is stored.
+pub fn salted(password: &str) -> Result<Vec<u8>, Status> {
+    let mut content = vec![0; SALT_BYTES];
+    getrandom::fill(&mut content).map_err(|error| Status::internal(error.to_string()))?;
+    content.extend(password.as_bytes());
+    Ok(content)
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct RegistryLogins<'a> {
+    pub raft: &'a RaftHandle,
+    pub sealer: &'a Sealer,
+    pub call: &'a CallContext,
+    pub project: &'a ProjectName,
+}
+
+impl RegistryLogins<'_> {
+    /// What the node called `host` may use to pull `image`.
+    pub async fn for_node(self, image: &str, host: &str) -> Result<v1::RegistryAccess, Status> {
+        let (state, registry) = (self.raft.state().borrow().clone(), registry(image));
+        let login = match state.login(self.project, &registry) {
+            Some(stored) => Some(self.reveal(&registry, stored, format!("to node {host} for {image}")).await?),
+            None => None,
+        };
+        Ok(v1::RegistryAccess { login, host_logins: state.granted(self.project).contains(&Permission::HostLogins) })
+    }
+
+    pub async fn reveal(self, registry: &str, stored: &StoredLogin, detail: String) -> Result<v1::Login, Status> {
+        let note = self.call.note(self.project.as_str(), format!("registry/{registry}"), detail);
+        let noted = self.raft.propose_by(self.call.asker(), None, Command::NoteAccess { note }).await;
+        if !matches!(noted, Ok(Applied { outcome: Outcome::Done { .. }, .. })) {
+            return Err(Status::unavailable("a login is sent only after the audit log has it, and that failed"));
+        }
+        let blob = self.raft.state().borrow().blob(&stored.password).cloned();
+        let blob = blob.ok_or_else(|| Status::not_found(format!("the login for {registry} has been removed")))?;
+        let content: Zeroizing<Vec<u8>> = self.sealer.unseal(&blob).map_err(|e| Status::unavailable(e.to_string()))?;
+        let password = String::from_utf8_lossy(content.get(SALT_BYTES..).unwrap_or_default()).into_owned();
+        Ok(v1::Login { registry: registry.to_owned(), username: stored.username.clone(), password })
+    }
+}

@@ -1,0 +1,202 @@
+//! Permissions, and who gives them: a host's operator with `agent --allow`, or the cluster's admin for one project.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+/// A privilege. None is given by default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Permission {
+    /// `privileged: true`, of a container or of a hook.
+    Privileged,
+    /// `devices`, `device_cgroup_rules`, `gpus`.
+    Devices,
+    /// `cap_add` beyond Docker's default set.
+    Capabilities,
+    /// `cap_add: [NET_RAW]`; `Capabilities` allows it, too.
+    NetRaw,
+    /// `security_opt` that may take protection away.
+    SecurityOpt,
+    /// Mounting any host path, directly or through a volume's options or driver.
+    HostPaths,
+    /// A mount that exposes the Docker or containerd socket.
+    EngineSocket,
+    /// `pid: host`.
+    HostPid,
+    /// `ipc: host`.
+    HostIpc,
+    /// `uts: host`.
+    HostUts,
+    /// `userns_mode: host`.
+    HostUserns,
+    /// `cgroup: host`.
+    HostCgroup,
+    /// `network_mode: host`.
+    HostNetwork,
+    /// Building images with the node's engine. A build can replace any image there.
+    Build,
+    /// Pulling with the logins of the node's own host. It always needs a grant as well.
+    HostLogins,
+    /// Only a grant, for deployers: a logging driver that sends to an address.
+    RemoteLogging,
+    /// Only a grant, for deployers: `runtime`.
+    Runtime,
+    /// Only a grant, for deployers: `cgroup_parent`.
+    CgroupParent,
+    /// Only for nodes: whatever the cluster's admin has granted to the container's project.
+    Cluster,
+}
+
+/// What an admin has granted to one project.
+pub type Grants = BTreeSet<Permission>;
+
+/// What a node allows, read from the features that it announces.
+#[derive(Debug, Clone, Copy)]
+pub struct NodePolicy<'a>(pub &'a BTreeSet<String>);
+
+impl NodePolicy<'_> {
+    pub fn allows(self, permission: Permission, granted: &Grants) -> bool {
+        let is_given =
+            |one: Permission| self.0.contains(one.feature()) || granted.contains(&one) && self.delegates(one);
+        let is_implied = permission == Permission::NetRaw && is_given(Permission::Capabilities);
+        (is_given(permission) || is_implied) && !self.denies(permission)
+    }
+
+    /// Whether the node leaves this permission to the cluster's admin.
+    pub fn delegates(self, permission: Permission) -> bool {
+        self.0.contains(Permission::Cluster.feature()) && !self.denies(permission)
+    }
+
+    pub fn denies(self, permission: Permission) -> bool {
+        self.0.contains(&permission.denial())
+    }
+}
+
+impl Permission {
+    /// All permissions, in the order used in help and documentation.
+    pub const ALL: [Permission; 19] = [
+        Permission::Privileged,
+        Permission::Devices,
+        Permission::Capabilities,
+        Permission::NetRaw,
+        Permission::SecurityOpt,
+        Permission::HostPaths,
+        Permission::EngineSocket,
+        Permission::HostPid,
+        Permission::HostIpc,
+        Permission::HostUts,
+        Permission::HostUserns,
+        Permission::HostCgroup,
+        Permission::HostNetwork,
+        Permission::Build,
+        Permission::HostLogins,
+        Permission::RemoteLogging,
+        Permission::Runtime,
+        Permission::CgroupParent,
+        Permission::Cluster,
+    ];
+
+    /// The permission's name in `--allow`.
+    pub fn word(self) -> &'static str {
+        // The feature name is `allow.` followed by the permission's name.
+        self.feature().trim_start_matches("allow.")
+    }
+
+    /// The feature that a node announces when it allows this.
+    pub fn feature(self) -> &'static str {
+        match self {
+            Permission::Privileged => "allow.privileged",
+            Permission::Devices => "allow.devices",
+            Permission::Capabilities => "allow.capabilities",
+            Permission::NetRaw => "allow.net-raw",
+            Permission::SecurityOpt => "allow.security-opt",
+            Permission::HostPaths => "allow.host-paths",
+            Permission::EngineSocket => "allow.engine-socket",
+            Permission::HostPid => "allow.host-pid",
+            Permission::HostIpc => "allow.host-ipc",
+            Permission::HostUts => "allow.host-uts",
+            Permission::HostUserns => "allow.host-userns",
+            Permission::HostCgroup => "allow.host-cgroup",
+            Permission::HostNetwork => "allow.host-network",
+            Permission::Build => "allow.build",
+            Permission::HostLogins => "allow.host-logins",
+            Permission::RemoteLogging => "allow.remote-logging",
+            Permission::Runtime => "allow.runtime",
+            Permission::CgroupParent => "allow.cgroup-parent",
+            Permission::Cluster => "allow.cluster",
+        }
+    }
+
+    /// The feature that a node announces when it forbids this with `--deny`.
+    pub fn denial(self) -> String {
+        format!("deny.{self}")
+    }
+
+    /// Parses a word of an agent's `--deny`.
+    pub fn of_denial(text: &str) -> Result<Permission, String> {
+        Permission::among(text, |permission| permission <= Permission::HostLogins)
+    }
+
+    /// Parses a word of an agent's `--allow`.
+    pub fn of_node(text: &str) -> Result<Permission, String> {
+        use Permission::{CgroupParent, RemoteLogging, Runtime};
+        Permission::among(text, |permission| !matches!(permission, RemoteLogging | Runtime | CgroupParent))
+    }
+
+    /// Parses a word that an admin can grant to a project.
+    pub fn of_project(text: &str) -> Result<Permission, String> {
+        Permission::among(text, |permission| permission != Permission::Cluster)
+    }
+
+    fn among(text: &str, fits: fn(Permission) -> bool) -> Result<Permission, String> {
+        let fitting = || Permission::ALL.into_iter().filter(|permission| fits(*permission));
+        fitting().find(|permission| permission.word() == text).ok_or_else(|| {
+            let words: Vec<&str> = fitting().map(Permission::word).collect();
+            format!("there is no permission `{text}`; choose from {}", words.join(", "))
+        })
+    }
+}
+
+/// The permissions as `--allow` takes them.
+pub fn words(permissions: &Grants) -> String {
+    Vec::from_iter(permissions.iter().map(|permission| permission.word())).join(",")
+}
+
+impl FromStr for Permission {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Permission, String> {
+        Permission::among(text, |_| true)
+    }
+}
+
+impl fmt::Display for Permission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.word())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Permission::{Capabilities, HostPaths, NetRaw};
+    use super::*;
+
+    #[test]
+    fn a_grant_counts_only_where_the_node_leaves_it_to_the_cluster() {
+        for (features, granted, asked, is_allowed) in [
+            ("", Some(HostPaths), HostPaths, false),
+            ("allow.host-paths", None, HostPaths, true),
+            ("allow.cluster", None, HostPaths, false),
+            ("allow.cluster", Some(HostPaths), HostPaths, true),
+            ("allow.cluster deny.host-paths", Some(HostPaths), HostPaths, false),
+            ("allow.host-paths deny.host-paths", None, HostPaths, false),
+            ("allow.cluster", Some(Capabilities), NetRaw, true),
+            ("allow.cluster deny.net-raw", Some(Capabilities), NetRaw, false),
+        ] {
+            let features = features.split(' ').map(str::to_owned).collect();
+            let allows = NodePolicy(&features).allows(asked, &granted.into_iter().collect());
+            assert_eq!(allows, is_allowed, "{features:?} {granted:?} {asked}");
+        }
+    }
+}

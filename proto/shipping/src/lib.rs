@@ -1,0 +1,12 @@
+//! What ctl and agents share to move images and files between machines.
+//!
+//! Images leave an engine by `save` and enter one by `load`, both over its socket, so no registry runs and no port has to
+//! be reached. Nothing here knows the cluster. Works on Linux and macOS.
+
+pub mod chunks;
+pub mod docker_config;
+pub mod engine;
+pub mod layer;
+pub mod load;
+pub mod saved;
+pub mod tree;

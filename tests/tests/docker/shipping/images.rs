@@ -1,0 +1,92 @@
+//! Images that are built on the laptop or on a node reach all nodes, in both image stores, and stay.
+
+use tests::docker::cluster::Cluster;
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::load::{Clients, Way};
+use tests::docker::{IMAGE, until, until_true};
+
+use super::team::Team;
+
+const COMPOSE: &str = "services:
+  web:
+    build: .
+    ports: ['8000:8000']
+    stop_grace_period: 1s
+    healthcheck: {test: [CMD, busybox, grep, -qv, broken, /www/index.html], interval: 1s, retries: 3}
+    deploy: {placement: {constraints: [node.hostname != pi]}}
+";
+
+fn write_app(team: &Team, page: &str) {
+    let serve = r#"ENTRYPOINT ["busybox", "httpd", "-f", "-p", "8000", "-h", "/www"]"#;
+    team.write("Dockerfile", &format!("FROM {IMAGE}\nCOPY ballast /\nCOPY page /www/index.html\n{serve}\n"));
+    team.write("page", &format!("{page}\n"));
+    team.write("compose.yaml", COMPOSE);
+    team.ok("[ -e ballast ] || head -c 3000000 /dev/urandom >ballast");
+}
+
+fn page(team: &Team) -> String {
+    team.ok(&format!("curl -sf -m 10 {}:8000", Cluster::address(0)))
+}
+
+#[test]
+fn an_app_is_shipped_updated_rolled_back_and_outlives_the_laptop_and_a_node() {
+    let team = Team::with_nodes(3, EngineKind::Containerd);
+    write_app(&team, "one");
+    let first = team.says("ctl apply");
+    assert!(first.lines().any(|line| line.starts_with("uploaded app-web") && line.ends_with("MiB")), "{first}");
+    assert_eq!(page(&team), "one");
+    assert!(team.says("ctl apply").contains("no change"), "the same source is the same release");
+
+    let port = Way::Address((Cluster::address(0), 8000).into());
+    let clients = team.cluster.switch.enter(|| Clients::resting(std::time::Duration::from_millis(25), &[port]));
+    write_app(&team, "two");
+    let second = team.says("ctl apply");
+    assert!(second.lines().any(|line| line.starts_with("uploaded app-web: 1 of") && line.ends_with("KiB")), "{second}");
+    clients.stop().assert_spotless();
+    assert_eq!(page(&team), "two");
+
+    team.cluster.hosts.iter().for_each(|host| _ = host.engine.docker(&["image", "prune", "--all", "--force"]));
+    team.ok("ctl rollout undo app/web");
+    assert_eq!(page(&team), "one", "the release has its own image again");
+
+    team.laptop().engine.load_image(IMAGE);
+    write_app(&team, "broken");
+    assert_eq!(team.sh("ctl apply").exit, 3, "it is rolled back");
+    team.write("Dockerfile", &format!("FROM {IMAGE}\nRUN echo no such package; exit 7\n"));
+    team.refuses("ctl apply", "no such package");
+    assert_eq!(page(&team), "one");
+
+    // An image that the remaining node has never run.
+    write_app(&team, "three");
+    team.ok("ctl apply");
+    let lost = until("web is ready", || team.host_of("web"));
+    let other = &team.cluster.hosts[3 - lost];
+    until_true("it has no container", || other.engine.docker(&["ps", "--all", "--quiet"]).is_empty());
+    other.engine.docker(&["image", "prune", "--all", "--force"]);
+    team.cluster.disconnect(3);
+    team.cluster.disconnect(lost);
+    until_true("web runs on the other node", || team.host_of("web") == Some(3 - lost));
+    assert_eq!(team.server().ok("ctl exec app/web -- busybox cat /www/index.html"), "three");
+}
+
+#[test]
+fn a_node_builds_for_a_pipeline_without_docker_once_it_is_granted() {
+    let team = Team::with_nodes(2, EngineKind::Installed);
+    write_app(&team, "one");
+    let token = team.server().ok("ctl token create program --name ci --role deployer --project app");
+    team.laptop().write("api-token", &token);
+    let runner = format!(
+        "export HOME=/nonexistent DOCKER_HOST=unix:///nonexistent WHERRY_API={} WHERRY_API_TOKEN=$(cat ../api-token);",
+        Cluster::address(0)
+    );
+    team.refuses(&format!("{runner} ctl apply"), "ctl permission grant build -p app");
+    team.ok("ctl permission grant build -p app");
+    team.ok(&format!("{runner} ctl apply"));
+    assert_eq!(page(&team), "one");
+
+    write_app(&team, "two");
+    team.ok(&format!("{runner} ctl build"));
+    assert_eq!(page(&team), "one", "a build alone changes nothing");
+    team.ok(&format!("{runner} ctl apply --no-build"));
+    assert_eq!(page(&team), "two");
+}

@@ -1,0 +1,76 @@
+//! Relative paths mean the laptop's files: uploads follow the release, and a volume is never overwritten.
+
+use tests::docker::dev::{project, service};
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::laptop::IDLE;
+
+use super::team::Team;
+
+#[test]
+fn files_follow_the_release_and_data_stays() {
+    let team = Team::with_nodes(2, EngineKind::Installed);
+    let web = "    volumes: ['./web.conf:/web.conf:ro', './html:/html:ro', './certs:/certs:ro']\n";
+    let services = [service("web", IDLE, web), service("bot", IDLE, "    volumes: ['./certs:/out', './data:/data']\n")];
+    team.write("compose.yaml", &project("app", &services));
+    team.write("html/deep/index.html", "page one");
+    team.write("data/first", "from the laptop");
+    // Too large for State, so the nodes keep it.
+    team.ok("head -c 2000000 /dev/urandom >html/video");
+    let read = |service: &str, path: &str| team.ok(&format!("ctl exec app/{service} -- busybox cat {path}"));
+
+    team.refuses("ctl apply --directory ./data=fill", "web.conf");
+    team.write("web.conf", "one");
+    team.refuses("ctl apply", "--directory ./data=");
+    assert!(team.server().get("services").is_empty());
+    team.ok("ctl apply --directory ./data=fill");
+    assert_eq!([read("web", "/web.conf"), read("web", "/html/deep/index.html")], ["one", "page one"]);
+    team.ok("ctl exec app/web -- busybox cat /html/video | cmp - html/video");
+    assert_eq!(read("bot", "/data/first"), "from the laptop");
+    team.ok("ctl exec app/bot -- sh -c 'echo renewed >/out/cert; echo from users >/data/first'");
+    assert_eq!(read("web", "/certs/cert"), "renewed", "one volume for the writer and the reader");
+
+    team.write("web.conf", "two");
+    team.write("html/deep/index.html", "page two");
+    team.write("data/first", "changed on the laptop");
+    let said = team.says("ctl apply");
+    assert!(said.lines().any(|line| line.contains("./data") && line.contains("changed")), "{said}");
+    assert_eq!([read("web", "/web.conf"), read("web", "/html/deep/index.html")], ["two", "page two"]);
+    team.ok("ctl rollout undo app/web");
+    assert_eq!([read("web", "/web.conf"), read("web", "/html/deep/index.html")], ["one", "page one"]);
+
+    // Neither a new task nor a new project fills the volume again.
+    team.ok("ctl delete project app; ctl apply --directory ./data=fill");
+    assert_eq!([read("bot", "/data/first"), read("web", "/certs/cert")], ["from users", "renewed"]);
+
+    // The same directory under another spelling would be a new, empty volume.
+    team.refuses(
+        "sed 's|[.]/certs|./tls|g' compose.yaml | ctl apply -f -",
+        "dir-certs",
+    );
+
+    team.ok("mv html ../elsewhere; ln -s ../elsewhere html");
+    team.refuses("ctl apply", "link");
+}
+
+#[test]
+fn a_directory_on_the_node_itself_stays_where_it_is() {
+    let team = Team::with_nodes(2, EngineKind::Installed);
+    let node = team.server();
+    node.write("compose.yaml", &project("app", &[service("db", IDLE, "    volumes: ['./db:/db']\n")]));
+    node.ok("mkdir db; echo rows >db/table; ctl apply --allow host-paths");
+    node.ok("ctl exec app/db -- sh -c 'echo more >>/db/table'");
+    assert_eq!(node.ok("cat db/table"), "rows\nmore");
+    assert_eq!(team.host_of("db"), Some(0));
+
+    // Another checkout, on the laptop, goes on with it, also after the project was deleted.
+    let rows = || team.ok("ctl exec app/db -- busybox cat /db/table");
+    team.ok(&format!("cp {}/compose.yaml .; ctl delete project app; ctl apply", node.engine.beside().display()));
+    assert_eq!(rows(), "rows\nmore");
+
+    team.write("db/table", "the laptop's");
+    team.ok("ctl apply --directory ./db=fill; ctl rollout undo app/db");
+    team.refuses("ctl apply", "has data both in");
+    team.refuses("ctl apply --directory ./db=fill", "has data both in");
+    team.ok("ctl apply --directory ./db=host; ctl apply");
+    assert_eq!(rows(), "rows\nmore");
+}

@@ -1,0 +1,51 @@
+//! The cluster's admin grants permissions and stores secrets for one project, without a trip to the hosts.
+
+use tests::docker::dev::{project, service};
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::host::Host;
+use tests::docker::laptop::IDLE;
+
+fn host_that_allows(allow: &'static str) -> Host {
+    let mut host = Host::bare(EngineKind::Classic);
+    host.allow = allow;
+    host
+}
+
+fn write(host: &Host, name: &str, keys: &str, rest: &str) {
+    host.write("compose.yaml", &(project(name, &[service("web", IDLE, &format!("    {keys}\n"))]) + rest));
+}
+
+#[test]
+fn a_grant_is_for_one_project_and_the_host_has_the_last_word() {
+    let host = host_that_allows("cluster");
+    host.cluster(&["init", "--listen", "127.0.0.1", "--deny", "privileged"]).expect(0);
+    let mount = format!("volumes: ['{}:/x:ro']", host.ok("mkdir shared; realpath shared"));
+    write(&host, "app", &mount, "");
+    host.refuses("ctl apply", "--allow host-paths");
+    host.ok("ctl apply --allow host-paths");
+    write(&host, "other", &mount, "");
+    host.refuses("ctl apply", "--allow host-paths");
+    write(&host, "other", "volumes: ['/etc/localtime:/etc/localtime:ro']", "");
+    host.ok("ctl apply");
+
+    write(&host, "other", "privileged: true", "");
+    let said = host.sh("ctl apply --allow privileged --timeout 3s");
+    assert!(said.exit != 0 && said.err.contains("--deny"), "{said:?}");
+    assert!(!host.ok("docker inspect -f '{{.HostConfig.Privileged}}' $(docker ps -aq)").contains("true"));
+}
+
+#[test]
+fn an_external_secret_is_the_projects_own() {
+    let host = host_that_allows("cluster");
+    host.init();
+    let external = "secrets: {key: {external: true}}\n";
+    write(&host, "app", "secrets: [key]", external);
+    host.refuses("ctl apply", "ctl secret create");
+    host.ok("printf hush | ctl secret create key - -p app; ctl apply");
+    assert_eq!(host.ok("ctl exec app/web -- busybox cat /run/secrets/key"), "hush");
+    assert!(!host.ok("ctl secret list -o json; ctl get audit -o json").contains("hush"));
+    host.ok("ctl secret create key -p app --replace -- printf rotated; ctl apply");
+    assert_eq!(host.ok("ctl exec app/web -- busybox cat /run/secrets/key"), "rotated");
+    write(&host, "other", "secrets: [key]", external);
+    host.refuses("ctl apply", "ctl secret create");
+}
