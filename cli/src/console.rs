@@ -9,11 +9,11 @@ use std::os::fd::AsFd;
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1;
 use rustix::termios::{self, LocalModes, OptionalActions, Termios};
-use zeroize::Zeroizing;
 use tokio::io::AsyncWriteExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use zeroize::Zeroizing;
 
 use crate::client::streams::{TaskOutput, TaskStream};
 use crate::exit::{Exit, Failure};

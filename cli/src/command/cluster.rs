@@ -22,7 +22,7 @@ use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{Layout, Role, ServerLocation, next_line};
 use crate::host::processes::{self};
-use crate::host::{agent_files, units};
+use crate::host::{agent_files, saved_flags, units};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::token_text;
@@ -46,9 +46,13 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
         return Err(if is_only_node { restore::offer(&layout, failure) } else { failure });
     }
     let listen = default_address(args.listen)?;
-    // Whoever creates a cluster is its admin. A host that has been a node keeps its policy.
+    // Whoever creates a cluster is its admin. A host that has been a node keeps its policy, and that may be this one.
     let mut host = args.host.clone();
-    if host.allow.is_empty() && processes::id(&layout, Role::Agent).is_none() {
+    let had_it = match saved_flags::read(&layout) {
+        Some(earlier) => earlier.allow == [Permission::Cluster.word()] && !host.reset_flags,
+        None => host.dir.is_none() && units::allows_only(Permission::Cluster.word()),
+    };
+    if host.allow.is_empty() && (had_it || processes::id(&layout, Role::Agent).is_none()) {
         host.allow.push(Permission::Cluster);
     }
     let program = start_both(session, &host, listen, &[], None).await?;

@@ -23,12 +23,17 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
         let present = cluster.present(name, &container.image);
         let is_built = loaded.builds.values().any(|build| build.tags.contains(&container.image));
         let image = &container.image;
-        let was_built = cluster.artifacts.iter().any(|known| known.name == *image && known.origin == ArtifactOrigin::Built);
+        let was_built =
+            cluster.artifacts.iter().any(|known| known.name == *image && known.origin == ArtifactOrigin::Built);
         let will_build = is_built && container.pull != PullPolicy::Always;
         if container.pull == PullPolicy::Never || container.has_fixed_image() {
             session.terminal.say(&format!("{name}: `{image}` is not pulled: it is fixed, or has `pull_policy: never`"));
-        } else if will_build && (was_built || present.is_none_or(|p| p.image_digest.is_empty()) && args.services.is_empty()) {
-            session.terminal.say(&format!("{name}: `{image}` is built by apply; `pull_policy: always` pulls it instead"));
+        } else if will_build
+            && (was_built || present.is_none_or(|p| p.image_digest.is_empty()) && args.services.is_empty())
+        {
+            session
+                .terminal
+                .say(&format!("{name}: `{image}` is built by apply; `pull_policy: always` pulls it instead"));
         } else {
             // An image that was in no registry is pinned by its id. It may have been pushed since.
             let is_local = present.is_some_and(|present| !present.image_id.is_empty()) && args.services.is_empty();

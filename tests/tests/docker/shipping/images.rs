@@ -12,12 +12,12 @@ const COMPOSE: &str = "services:
     build: .
     ports: ['8000:8000']
     stop_grace_period: 1s
-    healthcheck: {test: [CMD, busybox, grep, -qv, broken, /www/index.html], interval: 1s, retries: 3}
+    healthcheck: {test: [CMD, busybox, wget, -qO-, '127.0.0.1:8000'], interval: 1s}
     deploy: {placement: {constraints: [node.hostname != pi]}}
 ";
 
 fn write_app(team: &Team, page: &str) {
-    let serve = r#"ENTRYPOINT ["busybox", "httpd", "-f", "-p", "8000", "-h", "/www"]"#;
+    let serve = "ENTRYPOINT busybox grep -qv broken /www/index.html && exec busybox httpd -f -p 8000 -h /www";
     team.write("Dockerfile", &format!("FROM {IMAGE}\nCOPY ballast /\nCOPY page /www/index.html\n{serve}\n"));
     team.write("page", &format!("{page}\n"));
     team.write("compose.yaml", COMPOSE);

@@ -43,13 +43,10 @@ fn files_follow_the_release_and_data_stays() {
     assert_eq!([read("bot", "/data/first"), read("web", "/certs/cert")], ["from users", "renewed"]);
 
     // The same directory under another spelling would be a new, empty volume.
-    team.refuses(
-        "sed 's|[.]/certs|./tls|g' compose.yaml | ctl apply -f -",
-        "dir-certs",
-    );
+    team.refuses("sed 's|[.]/certs|./tls|g' compose.yaml | ctl apply -f -", "dir-certs");
 
     team.ok("mv html ../elsewhere; ln -s ../elsewhere html");
-    team.refuses("ctl apply", "link");
+    team.refuses("ctl apply", "leads out of the project");
 }
 
 #[test]
