@@ -82,6 +82,12 @@ pub fn server_join_files(servers: &[String], token: Option<&str>) -> Vec<UnitFil
     [UnitFile { path: SERVER_JOIN, content, replaced: true }].into_iter().chain(token).collect()
 }
 
+/// Whether the agent's unit has been set up with this one word for `--allow`.
+pub fn allows_only(word: &str) -> bool {
+    let environment = std::fs::read_to_string(AGENT_ENV).unwrap_or_default();
+    environment.lines().any(|line| line.strip_prefix("WHERRY_ALLOW=") == Some(word))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -295,9 +295,9 @@ fn contents(tree: &Tree) -> String {
 fn unreadable(key: &str, error: &io::Error) -> Failure {
     let failure = Failure::refused(format!("{key} cannot be uploaded: {error}"));
     match error.kind() {
-        io::ErrorKind::FileTooLarge => {
-            failure.hint("put it into an image; or onto a node, and write its absolute path")
-        }
+        io::ErrorKind::FileTooLarge => failure.hint(format!(
+            "put it into an image; or onto a node, and write its absolute path or use --directory {key}=host there"
+        )),
         _ => failure.hint("nothing was applied"),
     }
 }
