@@ -53,7 +53,11 @@ impl LocalEngine {
     }
 
     pub async fn image(&self, name: &str) -> Result<Option<LocalImage>, Failure> {
-        self.engine.image(name).await.map_err(|error| Failure::refused(format!("image `{name}`: {error}")))
+        match self.engine.image(name).await {
+            // The server refuses it, with its place in the file.
+            Err(error) if error.to_string().contains("invalid reference format") => Ok(None),
+            found => found.map_err(|error| Failure::refused(format!("image `{name}`: {error}"))),
+        }
     }
 
     async fn built(&self, name: &str) -> Result<LocalImage, Failure> {

@@ -6,6 +6,7 @@ use proto::id::ProjectName;
 use proto::needs::Permission;
 use proto::streams::{Action, Input, Output};
 use proto::v1;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
@@ -26,6 +27,9 @@ type Outputs = mpsc::Sender<Result<v1::StreamOutput, Status>>;
 
 /// Nodes that are offered an upload, one after the other.
 const NODES_OFFERED: usize = 8;
+/// Agents need a moment to find a new leader.
+const SESSIONS_BACK_WITHIN: Duration = Duration::from_secs(8);
+const OFFER_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl Api {
     pub(super) async fn open_upload(&self, request: Request<Inputs>) -> Result<Flow<v1::StreamOutput>, Status> {
@@ -33,6 +37,9 @@ impl Api {
         let Action::PutArtifact(put) = action else { return Err(wrong_opening("`put_artifact`")) };
         let project: ProjectName = parsed("project", &put.project).map_err(invalid)?;
         let manifest = checked_manifest(put.manifest.clone()).map_err(invalid)?;
+        if self.present().is_paused() {
+            return Err(Status::failed_precondition("the cluster was restored; run `ctl cluster adopt` first"));
+        }
         artifacts::admit(&self.present(), &project, &manifest).map_err(Status::failed_precondition)?;
         let note = call.note(project.as_str(), format!("artifact/{}", manifest.name), manifest.id.clone());
         self.change(&call, None, Command::NoteAccess { note }).await?;
@@ -59,14 +66,20 @@ impl Api {
         mut inputs: Inputs,
         outputs: &Outputs,
     ) -> Result<(), Status> {
-        let mut begun = Err(Status::failed_precondition("no node is up that can keep it; see `ctl get nodes`"));
-        for node in artifacts::candidates(&self.present(), project, manifest).into_iter().take(NODES_OFFERED) {
-            begun = Delivery::begin(&self.artifacts, project, manifest, node, put.sizes.clone()).await;
-            if begun.is_ok() {
-                break;
+        let end = Instant::now() + SESSIONS_BACK_WITHIN;
+        let mut delivery = loop {
+            let mut begun = Err(Status::failed_precondition("no node is up that can keep it; see `ctl get nodes`"));
+            for node in artifacts::candidates(&self.present(), project, manifest).into_iter().take(NODES_OFFERED) {
+                begun = Delivery::begin(&self.artifacts, project, manifest, node, put.sizes.clone()).await;
+                if begun.is_ok() {
+                    break;
+                }
             }
-        }
-        let mut delivery = begun?;
+            match begun {
+                Err(_) if Instant::now() < end => tokio::time::sleep(OFFER_AGAIN_AFTER).await,
+                begun => break begun?,
+            }
+        };
         let layers = Vec::from_iter(delivery.wanted.iter().filter(|layer| !delivery.has_source(layer)).cloned());
         let ready = v1::StreamReady { layers: layers.clone(), ..Default::default() };
         outputs.send(Ok(Output::Ready(ready).into())).await.map_err(|_| Status::cancelled("the client has gone"))?;
@@ -77,7 +90,18 @@ impl Api {
             }
         }
         delivery.finish().await?;
-        self.artifacts.replicate(&ArtifactKey::of(project, &manifest.id)).await
+        self.replicate(&ArtifactKey::of(project, &manifest.id)).await
+    }
+
+    /// Waits until a node that does not answer is back, or counts as lost.
+    pub(super) async fn replicate(&self, key: &ArtifactKey) -> Result<(), Status> {
+        let end = Instant::now() + SESSIONS_BACK_WITHIN;
+        loop {
+            match self.artifacts.replicate(key).await {
+                Err(_) if Instant::now() < end => tokio::time::sleep(OFFER_AGAIN_AFTER).await,
+                done => return done,
+            }
+        }
     }
 
     pub(super) async fn open_build(&self, request: Request<Inputs>) -> Result<Flow<v1::StreamOutput>, Status> {
@@ -106,7 +130,7 @@ impl Api {
         let manifest = self.artifacts.import(&project, node, &request.built_as, &request.name).await?;
         let manifest = manifest.ok_or_else(|| Status::not_found("the node has no such image"))?;
         let key = ArtifactKey::of(&project, &manifest.id);
-        self.artifacts.replicate(&key).await?;
+        self.replicate(&key).await?;
         self.artifact(&key)
     }
 

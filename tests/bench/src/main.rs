@@ -17,6 +17,7 @@ mod replicas;
 mod report;
 mod restart;
 mod scale;
+mod shipping;
 mod streams;
 mod used;
 mod world;
@@ -33,7 +34,7 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
     "api", "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network",
-    "idle",
+    "shipping", "idle",
 ];
 
 fn main() -> ExitCode {
@@ -112,6 +113,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "scale" => return scale::run(report),
         "fleet" => return fleet::run(report),
         "streams" => return streams::run(report),
+        "shipping" => return shipping::run(report),
         "doors" => return doors::run(report),
         "log" => return log::run(report, &directory()),
         "writes" => return writes::run(report, &directory()),

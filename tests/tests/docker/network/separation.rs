@@ -113,8 +113,8 @@ fn projects_meet_on_an_external_network_and_part_without_a_restart() {
     let fixed = |address: &str| {
         blog("").replacen("  web:\n", &format!("  web:\n    networks: {{default: {{ipv4_address: {address}}}}}\n"), 1)
     };
-    let refused = host.submit("apply", &fixed("172.20.0.5"));
-    assert!(refused.exit != 0 && refused.err.contains("not within 10.211.0.0/16"), "{refused:?}");
+    let refused = host.submit("apply", &fixed("10.210.9.5"));
+    assert!(refused.exit != 0 && refused.err.contains("the range of this cluster's containers"), "{refused:?}");
     let refused = host.submit("apply", &fixed(&vip.to_string()));
     assert!(refused.exit != 0 && refused.err.contains("is the address of blog/posts"), "{refused:?}");
     host.apply(&fixed("10.211.0.53"));

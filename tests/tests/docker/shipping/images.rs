@@ -3,9 +3,8 @@
 use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::load::{Clients, Way};
+use tests::docker::team::Team;
 use tests::docker::{IMAGE, until, until_true};
-
-use super::team::Team;
 
 const COMPOSE: &str = "services:
   web:
@@ -51,7 +50,7 @@ fn an_app_is_shipped_updated_rolled_back_and_outlives_the_laptop_and_a_node() {
 
     team.laptop().engine.load_image(IMAGE);
     write_app(&team, "broken");
-    assert_eq!(team.sh("ctl apply").exit, 3, "it is rolled back");
+    assert_eq!(team.sh("ctl apply").exit, 5, "it is rolled back");
     team.write("Dockerfile", &format!("FROM {IMAGE}\nRUN echo no such package; exit 7\n"));
     team.refuses("ctl apply", "no such package");
     assert_eq!(page(&team), "one");

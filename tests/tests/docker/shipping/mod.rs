@@ -5,4 +5,3 @@ mod paths;
 mod registry;
 mod rights;
 mod swarm;
-mod team;

@@ -3,8 +3,7 @@
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::laptop::IDLE;
-
-use super::team::Team;
+use tests::docker::team::Team;
 
 #[test]
 fn files_follow_the_release_and_data_stays() {

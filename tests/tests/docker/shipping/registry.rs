@@ -1,44 +1,9 @@
 //! A login is stored once, and serves every node, also one that joins later.
 
-use std::process::{Child, Command, Stdio};
-
 use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::Engines;
-use tests::docker::host::Host;
+use tests::docker::registry::{PASSWORD, REGISTRY, Registry};
 use tests::docker::{IMAGE, until_true};
-
-/// In JSON, its base64 differs between the two alphabets.
-const PASSWORD: &str = "ab???cd";
-/// Made by `htpasswd -B`.
-const USERS: &str = "ci:$2y$04$UZwgsxpITr1aq5JzwbyueuBxq8PUqa1oktUvfolBSgVb2sEc7QBkK";
-/// Engines accept plain HTTP only from the loopback address, so each host has a server of the same registry there.
-const REGISTRY: &str = "127.0.0.1:5000";
-
-struct Registry(Child);
-
-impl Registry {
-    fn on(host: &Host, storage: &str) -> Registry {
-        host.write("users", USERS);
-        let settings = format!(
-            "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {storage}}}}}\nhttp: {{addr: '{REGISTRY}'}}\n\
-             auth: {{htpasswd: {{realm: tests, path: users}}}}\n"
-        );
-        host.write("registry.yaml", &settings);
-        let mut command = Command::new("nsenter");
-        command.arg(host.engine.nsenter()).args(["docker-registry", "serve", "registry.yaml"]);
-        command.current_dir(host.engine.beside()).stdout(Stdio::null()).stderr(Stdio::null());
-        let registry = Registry(command.spawn().expect("packaging/test installs docker-registry"));
-        until_true("the registry listens", || host.sh(&format!("curl -s {REGISTRY}/v2/")).exit == 0);
-        registry
-    }
-}
-
-impl Drop for Registry {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 #[test]
 fn a_private_registry_serves_a_host_that_joins_later() {

@@ -1,10 +1,11 @@
 //! A cluster whose hosts leave permissions to its admin, and a laptop with an engine of its own.
 
-use tests::docker::cluster::Cluster;
-use tests::docker::dev::Said;
-use tests::docker::engine_kind::{EngineKind, Engines};
-use tests::docker::host::Host;
+use super::cluster::Cluster;
+use super::dev::Said;
+use super::engine_kind::{EngineKind, Engines};
+use super::host::Host;
 
+#[derive(Debug)]
 pub struct Team {
     /// Its last host is the laptop, on which nothing but ctl runs.
     pub cluster: Cluster,
