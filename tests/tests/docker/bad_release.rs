@@ -18,7 +18,6 @@ services:
     image: {IMAGE}
     ports: [\"{port}:8080\"]
     deploy: {{replicas: 2, update_config: {{monitor: 1s}}}}
-    x-wherry: {{update: {{deadline: 8s}}}}
 {keys}"
     )
 }
@@ -29,7 +28,7 @@ fn refused(what: &str, bad: &str) -> Said {
     let (port, project) = (free_port(), format!("{what}-{}", dev.unique));
     let apply = |dev: &Dev, keys: &str| {
         let path = dev.write("web.yaml", &manifest(&project, port, keys));
-        dev.ctl(&["apply", "--timeout", "40s", "-f", &path])
+        dev.ctl(&["apply", "--timeout", "120s", "-f", &path])
     };
     apply(&dev, &format!("    command: [hello]\n    environment: {{GREETING: good}}\n{CHECK}")).expect(0);
     let before = dev.containers(&project);
@@ -74,7 +73,9 @@ fn a_release_that_hangs_as_it_starts_is_taken_back() {
                  start_interval: 500ms}\n";
     let hangs =
         "    entrypoint: [/bin/sh, -c, 'echo waiting for the database; exec sleep 1000']\n    stop_grace_period: 1s\n";
-    let said = refused("hang", &format!("{hangs}{check}"));
+    // Only this release has a short deadline. On a busy machine it would pass before the others have shown their fault.
+    let deadline = "    x-wherry: {update: {deadline: 12s}}\n";
+    let said = refused("hang", &format!("{hangs}{check}{deadline}"));
     assert!(said.err.contains("not ready"), "the cause is told: {}", said.err);
     assert!(said.err.contains("waiting for the database"), "its last words are told: {}", said.err);
 }
