@@ -20,7 +20,7 @@ pub const UNUSED_KEPT_MS: u64 = 3_600_000;
 
 /// What the leader has to do about one artifact.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Chore {
+pub enum Maintenance {
     /// A release uses it and there is no record: look for it on the nodes. With its name.
     Import(String),
     /// It has too few copies, and a node can take one.
@@ -29,24 +29,24 @@ pub enum Chore {
     Forget(Revision),
 }
 
-pub fn chores(state: &State) -> BTreeMap<ArtifactKey, Chore> {
-    let mut chores = BTreeMap::new();
+pub fn pending_maintenance(state: &State) -> BTreeMap<ArtifactKey, Maintenance> {
+    let mut pending = BTreeMap::new();
     if state.version() < SHIPPING || state.is_paused() || !state.nodes().any(|node| is_capable(node)) {
-        return chores;
+        return pending;
     }
-    chores.extend(state.artifacts().map(|(key, artifact)| (key.clone(), Chore::Forget(artifact.modified))));
+    pending.extend(state.artifacts().map(|(key, artifact)| (key.clone(), Maintenance::Forget(artifact.modified))));
     for project in state.projects() {
         for (id, name) in used_by(state, &project.name) {
             let key = ArtifactKey::of(&project.name, id);
-            let chore = match state.artifact(&key).filter(|artifact| state.live_holders(artifact).next().is_some()) {
-                None => Some(Chore::Import(name.to_owned())),
-                Some(artifact) => next_holders(state, &project.name, artifact).first().map(|_| Chore::Copy),
+            let action = match state.artifact(&key).filter(|artifact| state.live_holders(artifact).next().is_some()) {
+                None => Some(Maintenance::Import(name.to_owned())),
+                Some(artifact) => next_holders(state, &project.name, artifact).first().map(|_| Maintenance::Copy),
             };
-            chores.remove(&key);
-            chores.extend(chore.map(|chore| (key, chore)));
+            pending.remove(&key);
+            pending.extend(action.map(|action| (key, action)));
         }
     }
-    chores
+    pending
 }
 
 /// The ids that a project's kept releases and services use, with their names.
@@ -105,8 +105,7 @@ pub fn candidates(state: &State, project: &ProjectName, manifest: &Manifest) -> 
     let mut nodes = Vec::from_iter(state.nodes().filter(|node| is_capable(node)));
     nodes.sort_by_key(|node| {
         let id = node.info.id;
-        let is_unfit = node.draining || !node.conditions.disk_problem.is_empty();
-        (is_unfit, Reverse(has.get(&id).map_or(0, BTreeSet::len)), !busy.contains(&id), id)
+        (!is_fit(node), Reverse(has.get(&id).map_or(0, BTreeSet::len)), !busy.contains(&id), id)
     });
     nodes.iter().map(|node| node.info.id).collect()
 }
@@ -121,10 +120,19 @@ pub fn next_holders(state: &State, project: &ProjectName, artifact: &Artifact) -
     if state.live_holders(artifact).filter(stays).count() >= ARTIFACT_COPIES {
         return Vec::new();
     }
-    let has_room = |id: &NodeId| state.node(*id).is_some_and(|node| node.conditions.disk_problem.is_empty());
     let mut nodes = candidates(state, project, &artifact.manifest);
-    nodes.retain(|id| !artifact.holders.contains(id) && stays(id) && has_room(id));
+    nodes.retain(|id| !artifact.holders.contains(id) && state.node(*id).is_some_and(|node| is_fit(node)));
     nodes
+}
+
+/// The node that gets its copy of an upload at the same time as `first`.
+pub fn second_holder(state: &State, project: &ProjectName, manifest: &Manifest, first: NodeId) -> Option<NodeId> {
+    let mut nodes = candidates(state, project, manifest).into_iter();
+    nodes.find(|id| *id != first && state.node(*id).is_some_and(|node| is_fit(node)))
+}
+
+fn is_fit(node: &Node) -> bool {
+    !node.draining && node.conditions.disk_problem.is_empty()
 }
 
 /// The nodes that can send a layer of this project, each with an artifact that it has the layer from.

@@ -80,6 +80,7 @@ impl Api {
                 begun => break begun?,
             }
         };
+        delivery.add_mirror(put.sizes).await;
         let layers = Vec::from_iter(delivery.wanted.iter().filter(|layer| !delivery.has_source(layer)).cloned());
         let ready = v1::StreamReady { layers: layers.clone(), ..Default::default() };
         outputs.send(Ok(Output::Ready(ready).into())).await.map_err(|_| Status::cancelled("the client has gone"))?;

@@ -1,4 +1,7 @@
-//! Sends one node the layers of one manifest that it lacks. They pass through this server and are never stored here.
+//! Sends a node the layers of one manifest that it lacks. They pass through this server and are never stored here.
+//!
+//! An upload may have a mirror: a second node that gets the same bytes meanwhile. A mirror that fails or falls behind is
+//! dropped, and `Artifacts::replicate` makes that copy afterwards.
 
 use proto::artifact::Manifest;
 use proto::id::{NodeId, ProjectName};
@@ -15,6 +18,8 @@ use crate::switchboard::call::{NodeCall, SILENCE_MAX};
 
 /// A node is silent while it reads or syncs gigabytes.
 const DISK_WITHIN: Duration = Duration::from_secs(900);
+/// How long an upload waits for its mirror at any one step.
+const MIRROR_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct Delivery<'a> {
@@ -23,6 +28,7 @@ pub struct Delivery<'a> {
     manifest: &'a Manifest,
     node: NodeId,
     call: NodeCall,
+    mirror: Option<Box<Delivery<'a>>>,
     /// The layers that the node lacks, in the order in which it expects them.
     pub wanted: Vec<String>,
 }
@@ -43,11 +49,20 @@ impl<'a> Delivery<'a> {
         if ready.layers.iter().any(|layer| !listed.contains(layer.as_str())) {
             return Err(call.failed(&"it asks for a layer of something else"));
         }
-        let delivery = Delivery { artifacts, project, manifest, node, call, wanted: ready.layers };
+        let delivery = Delivery { artifacts, project, manifest, node, call, mirror: None, wanted: ready.layers };
         if !delivery.wanted.is_empty() {
             delivery.withdraw(node, &manifest.id).await?;
         }
         Ok(delivery)
+    }
+
+    /// Takes the next holder for a mirror, if it lacks the very same layers.
+    pub async fn add_mirror(&mut self, sizes: BTreeMap<String, u64>) {
+        let second = artifacts::second_holder(&self.artifacts.state(), self.project, self.manifest, self.node);
+        if let Some(node) = second.filter(|_| !self.wanted.is_empty()) {
+            let mirror = in_time(Delivery::begin(self.artifacts, self.project, self.manifest, node, sizes)).await;
+            self.mirror = mirror.filter(|mirror| mirror.wanted == self.wanted).map(Box::new);
+        }
     }
 
     /// A node that lacks a layer is no holder, whatever the record says.
@@ -72,8 +87,21 @@ impl<'a> Delivery<'a> {
     /// Passes on a part of a layer. After its `Eof`, waits until the node has accepted the layer.
     pub async fn send(&mut self, input: Input) -> Result<(), Status> {
         let is_last = matches!(input, Input::Eof(_));
+        if let Some(mirror) = &mut self.mirror
+            && in_time(mirror.call.send(input.clone())).await.is_none()
+        {
+            self.mirror = None;
+        }
         self.call.send(input).await?;
-        if is_last { self.call.next(DISK_WITHIN).await.map(drop) } else { Ok(()) }
+        if is_last {
+            self.call.next(DISK_WITHIN).await?;
+            if let Some(mirror) = &mut self.mirror
+                && in_time(mirror.call.next(DISK_WITHIN)).await.is_none()
+            {
+                self.mirror = None;
+            }
+        }
+        Ok(())
     }
 
     pub async fn send_from_holder(&mut self, layer: &str) -> Result<(), Status> {
@@ -121,10 +149,20 @@ impl<'a> Delivery<'a> {
 
     /// Records the node as a holder, once it says that it has everything.
     pub async fn finish(mut self) -> Result<(), Status> {
+        let mirror = self.mirror.take();
+        let mirrored = async { in_time(mirror?.record_holder()).await };
+        tokio::join!(self.record_holder(), mirrored).0
+    }
+
+    async fn record_holder(mut self) -> Result<(), Status> {
         let Output::End(_) = self.call.next(DISK_WITHIN).await? else {
             return Err(self.call.failed(&"it is not done"));
         };
         let change = ArtifactChange::AddHolder { manifest: self.manifest.clone(), node: self.node };
         self.artifacts.record(self.project, change).await
     }
+}
+
+async fn in_time<T>(step: impl Future<Output = Result<T, Status>>) -> Option<T> {
+    tokio::time::timeout(MIRROR_WITHIN, step).await.ok()?.ok()
 }

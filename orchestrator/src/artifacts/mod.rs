@@ -4,8 +4,8 @@
 //! A node is recorded as a holder only after it has verified and synced every layer. Nodes never ask for a layer by its
 //! digest: the server sends them the layers of one manifest, from holders of the same project.
 
-mod chores;
 mod delivery;
+mod maintenance;
 
 use proto::artifact::Manifest;
 use proto::convert::checked_manifest;
@@ -21,8 +21,8 @@ use crate::engine::model::{Artifact, ArtifactChange, ArtifactKey};
 use crate::engine::{Command, Outcome, State, artifacts};
 use crate::raft::{Applied, RaftHandle};
 use crate::switchboard::Switchboard;
-pub use chores::run;
 pub use delivery::Delivery;
+pub use maintenance::run;
 
 /// Nodes that are asked for an image without a record, and that are tried for a copy.
 const NODES_TRIED: usize = 16;

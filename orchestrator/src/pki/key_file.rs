@@ -3,6 +3,7 @@
 //! A single key is stored as 32 raw bytes, as in all versions. During a rotation the file is text: a header line, then
 //! one hexadecimal `ID KEY` line per key. The file is replaced atomically.
 
+use proto::digest::hex;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::PermissionsExt;
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::{Zeroize, Zeroizing};
 
-use super::seal::{KEY_BYTES, SealError, SealingKey, hex};
+use super::seal::{KEY_BYTES, SealError, SealingKey};
 use crate::raft::disk;
 
 /// Enough for the current key, its successor, and retired keys not yet deleted.

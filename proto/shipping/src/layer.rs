@@ -1,13 +1,13 @@
 //! How a layer travels and rests: compressed with zstd, and named by the SHA-256 of its uncompressed bytes.
 
 use proto_model::limits::LAYER_MAX_BYTES;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 
-/// zstd's default, which compresses faster than most networks carry.
-const LEVEL: i32 = 3;
-/// Bounds the memory that a stream can make its reader allocate: 8 MiB. `LEVEL` uses 2 MiB.
+/// Level 3 saves 5 % more of a system's files, but takes up to three times as long.
+const LEVEL: i32 = 2;
+/// Bounds the memory that a stream can make its reader allocate: 8 MiB. `LEVEL` uses 1 MiB.
 const WINDOW_LOG_MAX: u32 = 23;
 const BUFFER_BYTES: usize = 128 * 1024;
 /// What is left free on a disk, for the containers and the agent that share it.
@@ -16,21 +16,22 @@ pub const DISK_RESERVE_BYTES: u64 = 64 << 20;
 const LOOK_EVERY_BYTES: u64 = 8 << 20;
 
 /// Passes bytes on, and counts and hashes them.
-#[derive(Debug)]
+#[expect(missing_debug_implementations, reason = "ring's context has none")]
 pub struct Hashing<W> {
     inner: W,
-    hash: Sha256,
+    /// On processors without SHA instructions, ring is much faster than the crate sha2.
+    hash: Context,
     bytes: u64,
 }
 
 impl<W: Write> Hashing<W> {
     pub fn new(inner: W) -> Hashing<W> {
-        Hashing { inner, hash: Sha256::new(), bytes: 0 }
+        Hashing { inner, hash: Context::new(&SHA256), bytes: 0 }
     }
 
     /// The writer, `sha256:...` and the number of bytes.
     pub fn finish(self) -> (W, String, u64) {
-        (self.inner, format!("sha256:{:x}", self.hash.finalize()), self.bytes)
+        (self.inner, format!("sha256:{}", proto_model::digest::hex(self.hash.finish().as_ref())), self.bytes)
     }
 }
 

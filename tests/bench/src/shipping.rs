@@ -39,18 +39,21 @@ fn one_line(report: &Report, team: &Team) -> anyhow::Result<f64> {
     team.write("Dockerfile", &format!("FROM {IMAGE}\nCOPY ballast /\nCOPY code /\nENTRYPOINT sleep 9000\n"));
     team.ok("head -c 100M /dev/urandom >ballast; echo first >code; ctl apply");
     let sent = || team.ok("ip -s -j link show wire | jq '.[0].stats64.tx.bytes'").parse::<f64>();
-    let (mut bytes, mut delays, mut peak) = (Vec::new(), Vec::new(), 0.0);
+    let (mut bytes, mut after_step, mut after_build, mut peak) = (Vec::new(), Vec::new(), Vec::new(), 0.0);
     for round in 0..ROUNDS {
         team.write("code", &round.to_string());
         let before = sent()?;
         peak = team.ok(APPLY).parse()?;
         bytes.push((sent()? - before) / 1e3);
-        let built = team.ok("date +%s.%N -d \"$(docker inspect -f '{{.Created}}' app-web)\"").parse::<f64>()?;
-        let started = "date +%s.%N -d \"$(docker inspect -f '{{.State.StartedAt}}' $(docker ps -lq))\"";
-        delays.push(team.cluster.hosts[1].ok(started).parse::<f64>()? - built);
+        let time = |field: &str, of: &str| format!("date +%s.%N -d \"$(docker inspect {of} | jq -r '.[0].{field}')\"");
+        let started = team.cluster.hosts[1].ok(&time("State.StartedAt", "$(docker ps -lq)")).parse::<f64>()?;
+        after_step.push(started - team.ok(&time("Created", "app-web")).parse::<f64>()?);
+        // A build ends by naming its image; the containerd store then still unpacks it.
+        after_build.push(started - team.ok(&time("Metadata.LastTagTime", "app-web")).parse::<f64>()?);
     }
     report.alone("all that the laptop sends for a changed line in an image of 100 MiB", &Values::of(bytes), "KB");
-    report.alone("from the build's last step until the new container has started", &Values::of(delays), "s");
+    report.alone("from the build's last step until the new container has started", &Values::of(after_step), "s");
+    report.alone("the same from when the build has named its image", &Values::of(after_build), "s");
     Ok(peak)
 }
 

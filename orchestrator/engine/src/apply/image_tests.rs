@@ -2,7 +2,6 @@
 
 use proto_model::assignment::Desired;
 use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
-use proto_model::node::NodeInfo;
 use proto_model::revision::Revision;
 use proto_model::spec::{ContainerSpec, ProjectSpec, ServiceSpec};
 use proto_model::task_state::{Phase, TaskStatus};
@@ -65,22 +64,7 @@ impl World {
 
 fn world(version: u32) -> World {
     let mut world = World::of_version(version, None);
-    let info = NodeInfo {
-        id: NodeId(1),
-        hostname: "alpha".to_owned(),
-        agent_version: String::new(),
-        engine_version: String::new(),
-        os: "linux".to_owned(),
-        arch: "x86_64".to_owned(),
-        cpu_millis: 4_000,
-        memory_bytes: 8 << 30,
-        addresses: Vec::new(),
-        labels: BTreeMap::new(),
-        features: BTreeSet::new(),
-        wireguard: None,
-        routes: Default::default(),
-    };
-    world.done(Command::RegisterNode { info });
+    world.register(1, "alpha", &[]);
     world
 }
 

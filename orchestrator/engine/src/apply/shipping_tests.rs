@@ -3,14 +3,13 @@
 use proto_model::artifact::{ArtifactOrigin, ImageManifest, Manifest};
 use proto_model::id::{BlobDigest, NodeId, ProjectName};
 use proto_model::needs::{Ability, Permission};
-use proto_model::node::NodeInfo;
 use proto_model::spec::{ContainerSpec, Directory, DirectoryMode, Mount, MountSource, ProjectSpec, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::world::World;
 use crate::Command;
-use crate::artifacts::{Chore, chores, next_holders, sources};
+use crate::artifacts::{Maintenance, next_holders, pending_maintenance, second_holder, sources};
 use crate::model::{ArtifactChange, ArtifactKey, SettingsChange};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::SHIPPING;
@@ -37,22 +36,7 @@ fn held(name: &str, manifest: Manifest, node: u64) -> Command {
 fn three_nodes() -> World {
     let mut world = World::of_version(SHIPPING, None);
     for id in 1..=3 {
-        let info = NodeInfo {
-            id: NodeId(id),
-            hostname: format!("h{id}"),
-            agent_version: String::new(),
-            engine_version: String::new(),
-            os: "linux".to_owned(),
-            arch: "x86_64".to_owned(),
-            cpu_millis: 4_000,
-            memory_bytes: 8 << 30,
-            addresses: Vec::new(),
-            labels: BTreeMap::new(),
-            features: [Ability::Artifacts.feature().to_owned()].into(),
-            wireguard: None,
-            routes: Vec::new(),
-        };
-        world.done(Command::RegisterNode { info });
+        world.register(id, &format!("h{id}"), &[Ability::Artifacts.feature()]);
     }
     world
 }
@@ -75,16 +59,18 @@ fn release(world: &mut World, id: char) {
 fn a_pinned_image_is_imported_and_copied_until_two_nodes_have_it() {
     let (mut world, key) = (three_nodes(), ArtifactKey::of(&project("shop"), &digest('a')));
     release(&mut world, 'a');
-    assert_eq!(chores(&world.0), [(key.clone(), Chore::Import("web:1".to_owned()))].into());
+    assert_eq!(pending_maintenance(&world.0), [(key.clone(), Maintenance::Import("web:1".to_owned()))].into());
     world.done(held("shop", image('a', '1'), 2));
-    assert_eq!(chores(&world.0), [(key.clone(), Chore::Copy)].into());
+    assert_eq!(pending_maintenance(&world.0), [(key.clone(), Maintenance::Copy)].into());
     let artifact = world.0.artifact(&key).expect("it is recorded");
     assert_eq!(next_holders(&world.0, &key.project, artifact), [NodeId(1), NodeId(3)]);
+    assert_eq!(second_holder(&world.0, &key.project, &image('b', '1'), NodeId(1)), Some(NodeId(2)), "it has the layer");
+    assert_eq!(second_holder(&world.0, &key.project, &image('b', '1'), NodeId(2)), Some(NodeId(1)));
     world.done(held("shop", image('a', '1'), 3));
-    assert_eq!(chores(&world.0), [].into());
+    assert_eq!(pending_maintenance(&world.0), [].into());
     let change = ArtifactChange::RemoveHolder { id: digest('a'), node: NodeId(2) };
     world.done(Command::ChangeArtifact { project: project("shop"), change });
-    assert_eq!(chores(&world.0), [(key, Chore::Copy)].into());
+    assert_eq!(pending_maintenance(&world.0), [(key, Maintenance::Copy)].into());
     assert_eq!(world.replayed(), world.0);
 }
 

@@ -1,7 +1,9 @@
 //! A State and all that was applied to it, for the tests of what applies commands: each family adds its own words.
 
-use proto_model::id::ClusterId;
+use proto_model::id::{ClusterId, NodeId};
+use proto_model::node::NodeInfo;
 use proto_model::revision::{Time, Wall};
+use std::collections::BTreeMap;
 
 use crate::model::{Asker, Ranges};
 use crate::outcome::{Outcome, Rejection};
@@ -21,6 +23,25 @@ impl World {
         world.done(Command::Bootstrap { cluster: ClusterId(1), ranges: Ranges::default() });
         world.done(Command::RaiseVersion { to: version });
         world
+    }
+
+    pub(super) fn register(&mut self, id: u64, hostname: &str, features: &[&str]) {
+        let info = NodeInfo {
+            id: NodeId(id),
+            hostname: hostname.to_owned(),
+            agent_version: String::new(),
+            engine_version: String::new(),
+            os: "linux".to_owned(),
+            arch: "x86_64".to_owned(),
+            cpu_millis: 4_000,
+            memory_bytes: 8 << 30,
+            addresses: Vec::new(),
+            labels: BTreeMap::new(),
+            features: features.iter().map(|feature| (*feature).to_owned()).collect(),
+            wireguard: None,
+            routes: Vec::new(),
+        };
+        self.done(Command::RegisterNode { info });
     }
 
     pub(super) fn say(&mut self, command: Command) -> Outcome {

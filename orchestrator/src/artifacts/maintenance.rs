@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::Artifacts;
-use crate::engine::artifacts::{Chore, UNUSED_KEPT_MS, chores};
+use crate::engine::artifacts::{Maintenance, UNUSED_KEPT_MS, pending_maintenance};
 use crate::engine::model::{ArtifactChange, ArtifactKey};
 
 /// Minimum interval between scans of State.
@@ -19,10 +19,10 @@ const AT_ONCE: usize = 2;
 /// The delay after a failure doubles from the first to the last.
 const RETRY: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(1_800)];
 
-/// When to do a chore. Only this leader knows it, so a new leader waits the whole time again before it forgets anything.
+/// When to act on an artifact. Only this leader knows it, so a new leader waits the whole time again before it forgets anything.
 #[derive(Debug)]
 struct Schedule {
-    chore: Chore,
+    action: Maintenance,
     /// `None` while it is being done.
     at: Option<Instant>,
     retry: Duration,
@@ -38,15 +38,15 @@ async fn keep_doing(artifacts: &Artifacts) {
     loop {
         let (state, leads) =
             (states.borrow_and_update().clone(), artifacts.raft.leadership().borrow().leading().is_some());
-        follow(&mut schedules, if leads { chores(&state) } else { BTreeMap::new() });
+        follow(&mut schedules, if leads { pending_maintenance(&state) } else { BTreeMap::new() });
         drop(state);
         let is_due = |schedule: &Schedule| schedule.at.is_some_and(|at| at <= Instant::now());
         for (key, schedule) in
             schedules.iter_mut().filter(|(_, s)| is_due(s)).take(AT_ONCE.saturating_sub(running.len()))
         {
             schedule.at = None;
-            let (key, chore) = (key.clone(), schedule.chore.clone());
-            running.push(Box::pin(async move { (perform(artifacts, &key, chore).await, key) }));
+            let (key, action) = (key.clone(), schedule.action.clone());
+            running.push(Box::pin(async move { (perform(artifacts, &key, action).await, key) }));
         }
         let next = schedules.values().filter_map(|schedule| schedule.at).min().filter(|_| running.len() < AT_ONCE);
         let changed = async {
@@ -67,19 +67,19 @@ async fn keep_doing(artifacts: &Artifacts) {
     }
 }
 
-fn follow(schedules: &mut BTreeMap<ArtifactKey, Schedule>, chores: BTreeMap<ArtifactKey, Chore>) {
-    schedules.retain(|key, schedule| schedule.at.is_none() || chores.get(key) == Some(&schedule.chore));
-    for (key, chore) in chores {
-        let delay = Duration::from_millis(if matches!(chore, Chore::Forget(_)) { UNUSED_KEPT_MS } else { 0 });
-        schedules.entry(key).or_insert(Schedule { chore, at: Some(Instant::now() + delay), retry: RETRY[0] });
+fn follow(schedules: &mut BTreeMap<ArtifactKey, Schedule>, pending: BTreeMap<ArtifactKey, Maintenance>) {
+    schedules.retain(|key, schedule| schedule.at.is_none() || pending.get(key) == Some(&schedule.action));
+    for (key, action) in pending {
+        let delay = Duration::from_millis(if matches!(action, Maintenance::Forget(_)) { UNUSED_KEPT_MS } else { 0 });
+        schedules.entry(key).or_insert(Schedule { action, at: Some(Instant::now() + delay), retry: RETRY[0] });
     }
 }
 
-async fn perform(artifacts: &Artifacts, key: &ArtifactKey, chore: Chore) -> Result<(), Status> {
-    match chore {
-        Chore::Import(name) => artifacts.find(key, &name).await.map(drop),
-        Chore::Copy => artifacts.replicate(key).await,
-        Chore::Forget(modified) => {
+async fn perform(artifacts: &Artifacts, key: &ArtifactKey, action: Maintenance) -> Result<(), Status> {
+    match action {
+        Maintenance::Import(name) => artifacts.find(key, &name).await.map(drop),
+        Maintenance::Copy => artifacts.replicate(key).await,
+        Maintenance::Forget(modified) => {
             artifacts.record(&key.project, ArtifactChange::Forget { id: key.id.clone(), modified }).await
         }
     }
