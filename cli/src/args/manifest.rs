@@ -1,6 +1,6 @@
 //! Commands that read a Compose file: `apply`, `plan`, `build`, `pull`, `check` and `config`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueEnum};
 
@@ -86,12 +86,21 @@ pub struct ShipArgs {
     /// volume) or host (this node's path); without PATH, for each that has no answer yet
     #[arg(long = "directory", value_name = "[PATH=]MODE", value_parser = directory_answer)]
     pub directories: Vec<(Option<String>, DirectoryMode)>,
+    /// Let a relative path go on without the data in this volume or host path, which is kept; apply names it when needed
+    #[arg(long, value_name = "VOLUME|PATH")]
+    pub leave_data: Vec<String>,
     /// Grant the project these permissions, separated by commas; needs an admin
     #[arg(long, value_name = "WORDS", value_delimiter = ',', value_parser = Permission::of_project)]
     pub allow: Vec<Permission>,
     /// If a registry refuses the cluster, store this machine's login for the project
     #[arg(long)]
     pub with_registry_auth: bool,
+}
+
+impl ShipArgs {
+    pub fn leaves(&self, data: &str) -> bool {
+        self.leave_data.iter().any(|name| Path::new(name) == Path::new(data))
+    }
 }
 
 fn directory_answer(text: &str) -> Result<(Option<String>, DirectoryMode), String> {

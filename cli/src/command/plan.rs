@@ -12,6 +12,7 @@ use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::output::json::{self, to_json, to_yaml};
 use crate::output::plan::{PlanDetail, page};
+use crate::output::shell_word;
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::ship::Purpose;
@@ -34,8 +35,8 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
     session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
     show(session, &prepared, &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
-    let lacks_a_file = prepared.paths.iter().any(|path| path.action == "missing");
-    if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing && !lacks_a_file {
+    let would_be_refused = prepared.lacks_grants || prepared.paths.iter().any(|path| path.action == "missing");
+    if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing && !would_be_refused {
         suggest(session, args, answer.present_release);
     }
     let is_fine = is_nothing && answer.unplaced.is_empty();
@@ -77,9 +78,11 @@ fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     words.extend(args.manifest.project.iter().map(|project| format!("-p {project}")));
     words.extend(args.manifest.profile.iter().map(|profile| format!("--profile {profile}")));
     let answer = |(path, mode): &(Option<String>, DirectoryMode)| {
-        format!("--directory {}{}", path.as_ref().map(|path| format!("{path}=")).unwrap_or_default(), mode.as_str())
+        let path = path.as_ref().map(|path| shell_word(path) + "=").unwrap_or_default();
+        format!("--directory {path}{}", mode.as_str())
     };
     words.extend(args.ship.directories.iter().map(answer));
+    words.extend(args.ship.leave_data.iter().map(|data| format!("--leave-data {}", shell_word(data))));
     words.extend(args.ship.allow.iter().map(|permission| format!("--allow {permission}")));
     let flags = [(args.ship.build, "--build"), (args.ship.no_build, "--no-build")];
     words.extend(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag.to_owned()));

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use proto::artifact::ArtifactOrigin;
 use proto::spec::PullPolicy;
 use proto::v1;
 
@@ -20,28 +19,30 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
     let mut images = BTreeMap::new();
     for name in chosen(&loaded, &args.services)? {
         let container = &loaded.spec.services[name].container;
-        let present = cluster.present(name, &container.image);
-        let is_built = loaded.builds.values().any(|build| build.tags.contains(&container.image));
-        let image = &container.image;
-        let was_built =
-            cluster.artifacts.iter().any(|known| known.name == *image && known.origin == ArtifactOrigin::Built);
-        let will_build = is_built && container.pull != PullPolicy::Always;
-        if container.pull == PullPolicy::Never || container.has_fixed_image() {
-            session.terminal.say(&format!("{name}: `{image}` is not pulled: it is fixed, or has `pull_policy: never`"));
+        let (image, is_named) = (&container.image, !args.services.is_empty());
+        let present = cluster.present(name, image);
+        let will_build =
+            container.pull != PullPolicy::Always && loaded.builds.values().any(|build| build.tags.contains(image));
+        let why_not = if container.pull == PullPolicy::Never || container.has_fixed_image() {
+            "is not pulled: it is fixed, or has `pull_policy: never`".to_owned()
         } else if will_build
-            && (was_built || present.is_none_or(|p| p.image_digest.is_empty()) && args.services.is_empty())
+            && (cluster.was_built(image) || present.is_none_or(|p| p.image_digest.is_empty()) && !is_named)
         {
-            session
-                .terminal
-                .say(&format!("{name}: `{image}` is built by apply; `pull_policy: always` pulls it instead"));
+            "is built by apply; `pull_policy: always` pulls it instead".to_owned()
+        } else if present.is_some_and(|present| !present.image_id.is_empty()) && !is_named {
+            // On Docker Hub, the name of a local image may be somebody else's.
+            format!(
+                "came from no registry and is not pulled; `{} pull {name}` replaces it by the registry's",
+                session.ctl()
+            )
         } else {
-            // An image that was in no registry is pinned by its id. It may have been pushed since.
-            let is_local = present.is_some_and(|present| !present.image_id.is_empty()) && args.services.is_empty();
-            images.insert(image, (container.platform.clone(), present.map(|present| &present.image_digest), is_local));
-        }
+            images.insert(image, (container.platform.clone(), present.map(|present| &present.image_digest)));
+            continue;
+        };
+        session.terminal.say(&format!("{name}: `{image}` {why_not}"));
     }
     let mut failures = Vec::new();
-    for (image, (platform, present, is_local)) in images {
+    for (image, (platform, present)) in images {
         session.terminal.say(&format!("pulling {image}"));
         match client
             .pull_image(v1::PullImageRequest { project: project.to_string(), image: image.clone(), platform })
@@ -49,9 +50,6 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
         {
             Ok(pulled) if Some(&pulled.digest) == present => session.terminal.line(&format!("{image}: up to date"))?,
             Ok(pulled) => session.terminal.line(&format!("{image}: {}, for the next apply", pulled.digest))?,
-            Err(error) if is_local => {
-                session.terminal.notes([format!("{}; the local image stays", Failure::from(error).message)]);
-            }
             Err(error) => failures.push(Failure::from(error).message),
         }
     }

@@ -27,6 +27,8 @@ pub struct Prepared {
     pub paths: Vec<PathReport>,
     /// What is yet to be granted.
     pub grants: Grants,
+    /// Only a plan goes on without permissions that it needs.
+    pub lacks_grants: bool,
 }
 
 impl Prepared {
@@ -79,7 +81,7 @@ pub async fn prepare(
     }
     let mut paths = cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose()?;
     let rewritten = paths.as_ref().map(|paths| paths.rewritten(&loaded.spec));
-    let grants = permissions::to_grant(session, shipment, rewritten.as_ref().unwrap_or(&loaded.spec))?;
+    let (grants, lacks_grants) = permissions::to_grant(session, shipment, rewritten.as_ref().unwrap_or(&loaded.spec))?;
     let reports = paths.as_ref().map(|paths| paths.reports.clone()).unwrap_or_default();
     for report in reports.iter().filter(|_| purpose == Purpose::Apply) {
         session.terminal.say(&paint(DIM, &format!("{} {}", report.path, report.detail)));
@@ -89,7 +91,7 @@ pub async fn prepare(
     if let Some(paths) = &mut paths {
         spec = Box::pin(paths.send(session, shipment, &spec)).await?;
     }
-    Ok(Prepared { spec, paths: reports, grants })
+    Ok(Prepared { spec, paths: reports, grants, lacks_grants })
 }
 
 type Digests = BTreeMap<(BlobKind, String), BlobDigest>;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, UdpSocket};
 
-use proto::artifact::Manifest;
+use proto::artifact::{ArtifactOrigin, Manifest};
 use proto::id::{ProjectName, ServiceName};
 use proto::needs::{Ability, Grants, NodePolicy};
 use proto::spec::{ContainerSpec, ProjectSpec};
@@ -76,6 +76,11 @@ impl Deployment {
 
     pub fn artifact(&self, id: &str) -> Option<&Manifest> {
         self.artifacts.iter().find(|manifest| manifest.id == id)
+    }
+
+    /// Whether the cluster has an image of this name that ctl has built.
+    pub fn was_built(&self, name: &str) -> bool {
+        self.artifacts.iter().any(|known| known.name == name && known.origin == ArtifactOrigin::Built)
     }
 
     /// The artifact that has an engine's image. One that the present release uses comes first, so that nothing changes.

@@ -59,7 +59,8 @@ pub async fn pin(
     others.services.retain(|_, service| !matches!(local.get(&service.container.image), Some(Local::Own(_))));
     let has_other_source = |name: &ServiceName| -> bool {
         let is_here = matches!(local.get(&spec.services[name].container.image), Some(Local::Unsure(_)));
-        is_here || loaded.builds.get(name).is_some_and(|b| !shipment.args.no_build || pinning.was_built(b.tag()))
+        is_here
+            || loaded.builds.get(name).is_some_and(|b| !shipment.args.no_build || shipment.cluster.was_built(b.tag()))
     };
     let resolved = pinning.resolve(session, &others, &has_other_source, may_wait).await?;
 
@@ -71,7 +72,7 @@ pub async fn pin(
                 pinning.upload(session, image, own).await?;
             }
             _ if loaded.builds.contains_key(name)
-                && (found.is_none() || shipment.args.no_build && pinning.was_built(image)) =>
+                && (found.is_none() || shipment.args.no_build && shipment.cluster.was_built(image)) =>
             {
                 to_build.insert(image.clone());
             }
@@ -117,16 +118,12 @@ impl Pinning<'_> {
         }
         let present = cluster.present(service, name).and_then(|present| cluster.artifact(&present.image_id));
         Ok(present.is_some_and(|known| known.origin == ArtifactOrigin::Built)
-            || self.was_built(name)
+            || cluster.was_built(name)
             || self.local(name).await?.is_some_and(|image| image.is_built_by_compose))
     }
 
     fn is_from_registry(&self, service: &ServiceName, name: &str) -> bool {
         self.shipment.cluster.present(service, name).is_some_and(|present| !present.image_digest.is_empty())
-    }
-
-    fn was_built(&self, name: &str) -> bool {
-        self.shipment.cluster.artifacts.iter().any(|known| known.name == name && known.origin == ArtifactOrigin::Built)
     }
 
     async fn local(&self, name: &str) -> Result<Option<LocalImage>, Failure> {

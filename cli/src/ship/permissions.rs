@@ -9,7 +9,8 @@ use crate::exit::Failure;
 use crate::session::Session;
 
 /// What to grant just before the apply, so that one which fails earlier leaves the permissions as they are.
-pub fn to_grant(session: &mut Session, shipment: Shipment<'_>, spec: &ProjectSpec) -> Result<Grants, Failure> {
+/// Also whether some are missing even then, which only a plan accepts.
+pub fn to_grant(session: &mut Session, shipment: Shipment<'_>, spec: &ProjectSpec) -> Result<(Grants, bool), Failure> {
     let cluster = shipment.cluster;
     let given: Grants = shipment.args.allow.iter().copied().filter(|word| !cluster.granted.contains(word)).collect();
     let usable = if cluster.is_admin { &cluster.granted | &given } else { cluster.granted.clone() };
@@ -17,7 +18,10 @@ pub fn to_grant(session: &mut Session, shipment: Shipment<'_>, spec: &ProjectSpe
     let words: Grants = missing.iter().map(|(permission, _)| *permission).collect();
     let (project, listed) = (&spec.name, needs::words(&words));
     if missing.is_empty() {
-        return Ok(if cluster.is_admin { given } else { Grants::new() });
+        if !cluster.is_admin && !given.is_empty() {
+            session.terminal.notes([format!("--allow {} grants nothing: that needs an admin", needs::words(&given))]);
+        }
+        return Ok((if cluster.is_admin { given } else { Grants::new() }, false));
     }
     let head = format!("project {project} needs permissions that it does not have");
     let lines = missing.iter().map(|(permission, what)| format!("{permission}: {what}"));
@@ -27,13 +31,13 @@ pub fn to_grant(session: &mut Session, shipment: Shipment<'_>, spec: &ProjectSpe
     };
     if shipment.purpose == Purpose::Plan {
         session.terminal.notes([format!("{head}; {hint}")]);
-        return Ok(given);
+        return Ok((given, true));
     }
     if cluster.is_admin && session.terminal.can_ask {
         session.terminal.say(&format!("{head}:"));
         lines.clone().for_each(|line| session.terminal.say_wrapped("  ", &line));
         if session.agrees("Grant them? Whoever can deploy this project can then use them on the nodes.") {
-            return Ok(&given | &words);
+            return Ok((&given | &words, false));
         }
     }
     Err(Failure::refused(format!("{head}; nothing was applied")).lines(lines).hint(hint))

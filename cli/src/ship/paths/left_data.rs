@@ -1,75 +1,85 @@
 //! Stops an apply that would take a service away from its data because of how a relative path was decided. Pure.
 //!
 //! A path has another key when it is spelt differently or the Compose file moves, and a rollback restores mounts but not
-//! what the project remembers. Whatever the cause, only `--directory PATH=MODE` lets such a change through.
+//! what the project remembers. Whatever the cause, only `--leave-data` with the name of that data lets such a change
+//! through. `--directory` does not, because a pipeline passes it with every apply.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use proto::spec::{Mount, MountSource, ProjectSpec};
+use proto::spec::{DirectoryMode, Mount, MountSource, ProjectSpec};
 
 use super::decide::Decision;
-use super::route::Route;
+use super::mapping::Mapping;
 use crate::exit::Failure;
+use crate::output::shell_word;
+use crate::ship::Shipment;
 use crate::ship::cluster::Deployment;
 
-/// `written` is the spec of the Compose file, and `rewritten` what its routes make of it.
+/// `written` is the spec of the Compose file, and `rewritten` what its mappings make of it.
 pub fn refuse(
-    cluster: &Deployment,
-    routes: &[Route],
+    shipment: Shipment<'_>,
+    mappings: &[Mapping],
     written: &ProjectSpec,
     rewritten: &ProjectSpec,
 ) -> Result<(), Failure> {
-    let is_answered = |route: &Route| {
-        let holder = |other: &&Route| route.inside.as_ref().is_some_and(|(key, _)| *key == other.path.key);
-        routes.iter().find(holder).unwrap_or(route).answer.is_some()
-    };
-    for route in routes.iter().filter(|route| !is_answered(route)) {
-        let is_new = matches!(route.decision, Decision::StartsEmpty | Decision::Becomes(_) | Decision::Ask);
-        let replaced = replaced(cluster, route, written, rewritten);
-        let Some(old) = replaced.or_else(|| dropped(cluster, written, rewritten).filter(|_| is_new)) else { continue };
-        let key = &route.path.key;
-        let what = if old.starts_with('/') { old.to_owned() } else { format!("the volume {old}") };
-        let back = match route.decision {
-            Decision::Keep(_) => "name the mode that it runs with: host for a path, empty for its volume as it is",
-            _ => "write the path as it was before",
+    let (cluster, dropped) = (shipment.cluster, dropped(shipment.cluster, written, rewritten));
+    for mapping in mappings {
+        let is_new = matches!(mapping.decision, Decision::StartsEmpty | Decision::Becomes(_) | Decision::Ask)
+            && mapping.answer != Some(DirectoryMode::Send);
+        let mut left = replaced(cluster, mapping, written, rewritten);
+        left.extend(dropped.iter().filter(|_| is_new));
+        left.retain(|name| !shipment.args.leaves(name));
+        if left.is_empty() {
+            continue;
+        }
+        let key = &mapping.path.key;
+        let place = |name: &&str| if name.starts_with('/') { (*name).to_owned() } else { format!("the volume {name}") };
+        let places = Vec::from_iter(left.iter().map(place)).join(" and ");
+        let flags = Vec::from_iter(left.iter().map(|name| format!("--leave-data {}", shell_word(name)))).join(" ");
+        let back = match (&mapping.decision, mapping.answer) {
+            (_, Some(_)) => format!("leave out --directory for {key}, and write the path as it was before"),
+            (Decision::Keep(_), _) => {
+                "name the mode that it runs with: host for a path, empty for its volume as it is".to_owned()
+            }
+            _ => "write the path as it was before".to_owned(),
         };
-        return Err(Failure::refused(format!("{key} would not have the data in {what}; nothing was applied"))
+        return Err(Failure::refused(format!("{key} would not have the data in {places}; nothing was applied"))
             .hint(format!("to go on with that data, {back}"))
-            .hint(format!(
-                "to go on without it, add --directory {key}=MODE with send, fill, empty or host; it is kept"
-            )));
+            .hint(format!("to go on without it, or if you have moved it yourself, add {flags}; nothing is deleted")));
     }
     Ok(())
 }
 
-/// The data that a service has now where it mounts this path, if it would get other data there.
+/// The data that services have now where they mount this path, if they would get other data there.
 fn replaced<'a>(
     cluster: &'a Deployment,
-    route: &Route,
+    mapping: &Mapping,
     written: &ProjectSpec,
     rewritten: &ProjectSpec,
-) -> Option<&'a str> {
-    let release = cluster.release.as_ref()?;
-    written.services.iter().find_map(|(name, service)| {
-        let is_route = |mount: &&Mount| mount.host_path().is_some_and(|path| Path::new(path) == route.path.absolute);
-        service.container.mounts.iter().filter(is_route).find_map(|mount| {
+) -> BTreeSet<&'a str> {
+    let Some(release) = &cluster.release else { return BTreeSet::new() };
+    let of_services = written.services.iter().flat_map(|(name, service)| {
+        let is_this_path =
+            |mount: &&Mount| mount.host_path().is_some_and(|path| Path::new(path) == mapping.path.absolute);
+        service.container.mounts.iter().filter(is_this_path).filter_map(move |mount| {
             let is_there = |other: &&Mount| other.target == mount.target;
             let old = release.services.get(name)?.container.mounts.iter().find(is_there)?;
             let new = rewritten.services.get(name)?.container.mounts.iter().find(is_there)?;
             data_of(cluster, written, old).filter(|_| place(old) != place(new))
         })
-    })
+    });
+    of_services.collect()
 }
 
 /// Data that the present release mounts, or that a deleted project has left, and that the new release does not mount.
-fn dropped<'a>(cluster: &'a Deployment, written: &ProjectSpec, rewritten: &ProjectSpec) -> Option<&'a str> {
+fn dropped<'a>(cluster: &'a Deployment, written: &ProjectSpec, rewritten: &ProjectSpec) -> Vec<&'a str> {
     let mounted: BTreeSet<&str> = mounts(rewritten).filter_map(place).collect();
     let had: Vec<&str> = match &cluster.release {
         Some(release) => mounts(release).filter_map(|mount| data_of(cluster, written, mount)).collect(),
         None => cluster.volumes.iter().map(String::as_str).filter(|name| is_of_a_path(written, name)).collect(),
     };
-    had.into_iter().find(|name| !mounted.contains(name))
+    had.into_iter().filter(|name| !mounted.contains(name)).collect()
 }
 
 fn mounts(spec: &ProjectSpec) -> impl Iterator<Item = &Mount> {

@@ -1,13 +1,15 @@
 //! Makes the relative paths of a Compose file travel: as uploads, as volumes, or as the paths of a node.
 //!
-//! `found` looks at them, `decide` has the rule, `route` applies it to all and asks the user. This file uploads what must
-//! be uploaded, `mounts` rewrites the spec, and `left_data` checks the result. The guide is docs/deploy.md.
+//! `found` looks at them on this machine and `deployed` in the cluster. `decide` has the rule, and `mapping` applies it to
+//! all and asks the user. This file uploads what must be uploaded, `mounts` rewrites the spec, and `left_data` checks the
+//! result. The guide is docs/deploy.md.
 
 mod decide;
+mod deployed;
 pub mod found;
 mod left_data;
+pub mod mapping;
 mod mounts;
-pub mod route;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek};
@@ -29,7 +31,7 @@ use crate::output::size::with_unit;
 use crate::session::Session;
 use decide::Decision;
 use found::Kind;
-use route::Route;
+use mapping::Mapping;
 
 /// What happens to one path, for `ctl plan`. Stable: fields may be added, but never renamed or removed.
 #[derive(Debug, Clone, Serialize)]
@@ -40,10 +42,10 @@ pub struct PathReport {
     pub detail: String,
 }
 
-/// The routes of a project's paths, and what is known of each so far.
+/// The mappings of a project's paths, and what is known of each so far.
 #[derive(Debug)]
 pub struct Paths {
-    routes: Vec<Route>,
+    mappings: Vec<Mapping>,
     /// What the next release remembers, by key.
     directories: BTreeMap<String, Directory>,
     /// What is to be uploaded, by key.
@@ -54,13 +56,13 @@ pub struct Paths {
 impl Paths {
     /// Decides and checks everything, and sends nothing.
     pub fn decide(session: &mut Session, shipment: Shipment<'_>, loaded: &compose::Loaded) -> Result<Paths, Failure> {
-        let routes = route::all(session, shipment, loaded)?;
+        let mappings = mapping::all(session, shipment, loaded)?;
         let directories =
             shipment.cluster.release.as_ref().map(|release| release.directories.clone()).unwrap_or_default();
-        let mut paths = Paths { routes, directories, trees: BTreeMap::new(), reports: Vec::new() };
-        for route in paths.routes.clone() {
-            let key = &route.path.key;
-            let (action, detail) = paths.prepare(session, shipment, &route)?;
+        let mut paths = Paths { mappings, directories, trees: BTreeMap::new(), reports: Vec::new() };
+        for mapping in paths.mappings.clone() {
+            let key = &mapping.path.key;
+            let (action, detail) = paths.prepare(session, shipment, &mapping)?;
             let volume =
                 paths.directories.get(key).filter(|known| known.mode.is_volume()).map(|known| known.volume(key));
             if let Some(volume) = volume.filter(|volume| loaded.spec.volumes.contains_key(volume)) {
@@ -70,7 +72,7 @@ impl Paths {
             paths.reports.push(PathReport { path: key.clone(), action, detail });
         }
         let rewritten = paths.rewritten(&loaded.spec);
-        left_data::refuse(shipment.cluster, &paths.routes, &loaded.spec, &rewritten)?;
+        left_data::refuse(shipment, &paths.mappings, &loaded.spec, &rewritten)?;
         // The nodes need not keep the first content of a volume that is no longer mounted.
         for (key, known) in &mut paths.directories {
             known.seed = known.seed.take().filter(|_| rewritten.volumes.contains_key(&known.volume(key)));
@@ -89,24 +91,24 @@ impl Paths {
         &mut self,
         session: &mut Session,
         shipment: Shipment<'_>,
-        route: &Route,
+        mapping: &Mapping,
     ) -> Result<(&'static str, String), Failure> {
-        let (key, is_file) = (&route.path.key, matches!(route.path.kind, Kind::File | Kind::DataFile));
+        let (key, is_file) = (&mapping.path.key, matches!(mapping.path.kind, Kind::File | Kind::DataFile));
         let volume = Directory::volume_key(key, is_file);
-        let (directory, report) = match &route.decision {
+        let (directory, report) = match &mapping.decision {
             Decision::Inside => {
-                return Ok(("inside", format!("is a part of {}", route.inside.as_ref().map_or("", |(key, _)| key))));
+                return Ok(("inside", format!("is a part of {}", mapping.inside.as_ref().map_or("", |(key, _)| key))));
             }
-            Decision::ReadOnly => return self.prepare_send(session, shipment, route),
+            Decision::ReadOnly => return self.prepare_send(session, shipment, mapping),
             Decision::Keep(Directory { mode: DirectoryMode::Send, .. }) | Decision::Becomes(DirectoryMode::Send) => {
-                if shipment.cluster.volumes.contains(&volume) && matches!(route.decision, Decision::Becomes(_)) {
+                if shipment.cluster.volumes.contains(&volume) && matches!(mapping.decision, Decision::Becomes(_)) {
                     session.terminal.notes([format!("volume {volume} is no longer mounted, and is kept")]);
                 }
-                (Directory::of(DirectoryMode::Send), self.prepare_send(session, shipment, route)?)
+                (Directory::of(DirectoryMode::Send), self.prepare_send(session, shipment, mapping)?)
             }
             Decision::Keep(known) if known.mode == DirectoryMode::Host => (known.clone(), stays_on_host(known)),
             Decision::Keep(known) => {
-                self.warn_if_changed(session, route, known);
+                self.warn_if_changed(session, mapping, known);
                 (
                     known.clone(),
                     ("volume", format!("is the volume {}, which apply never overwrites", known.volume(key))),
@@ -118,37 +120,37 @@ impl Paths {
                     .cluster
                     .here()
                     .ok_or_else(|| away().hint("write the node's absolute path in the Compose file"))?;
-                let path = route.path.absolute.to_string_lossy().into_owned();
+                let path = mapping.path.absolute.to_string_lossy().into_owned();
                 let directory = Directory { path, node: node.name.clone(), ..Directory::of(DirectoryMode::Host) };
                 (directory.clone(), stays_on_host(&directory))
             }
             Decision::Becomes(DirectoryMode::Fill) => {
-                let tree = self.list(session, route)?;
+                let tree = self.list(session, mapping)?;
                 let fingerprint = tree.fingerprint().map_err(|error| unreadable(key, &error))?;
                 let detail = format!("fills the new volume {volume} once, with {}", contents(&tree));
                 self.trees.insert(key.clone(), if is_file { tree.within_directory() } else { tree });
-                let name = route.path.absolute.file_name().filter(|_| is_file).unwrap_or_default();
+                let name = mapping.path.absolute.file_name().filter(|_| is_file).unwrap_or_default();
                 let path = name.to_string_lossy().into_owned();
                 (Directory { fingerprint, path, ..Directory::of(DirectoryMode::Fill) }, ("fill", detail))
             }
             Decision::Becomes(DirectoryMode::Empty) | Decision::StartsEmpty | Decision::Ask => {
-                self.prepare_empty(route)?
+                self.prepare_empty(mapping)?
             }
         };
         self.directories.insert(key.clone(), directory);
         Ok(report)
     }
 
-    fn prepare_empty(&mut self, route: &Route) -> Result<(Directory, (&'static str, String)), Failure> {
-        let key = &route.path.key;
-        if matches!(route.path.kind, Kind::File | Kind::DataFile) && route.decision != Decision::Ask {
+    fn prepare_empty(&mut self, mapping: &Mapping) -> Result<(Directory, (&'static str, String)), Failure> {
+        let key = &mapping.path.key;
+        if matches!(mapping.path.kind, Kind::File | Kind::DataFile) && mapping.decision != Decision::Ask {
             return Err(Failure::usage(format!("{key} is a file, and cannot start empty"))
                 .hint(format!("use --directory {key}=fill")));
         }
-        self.trees.insert(key.clone(), Tree::empty().with_directories(&self.below(route, |_| true)));
+        self.trees.insert(key.clone(), Tree::empty().with_directories(&self.below(mapping, |_| true)));
         // Whoever has said `empty` knows that this machine's copy is another.
-        let fingerprint = if route.decision == Decision::StartsEmpty { NO_CONTENT.to_owned() } else { String::new() };
-        let report = match route.decision {
+        let fingerprint = if mapping.decision == Decision::StartsEmpty { NO_CONTENT.to_owned() } else { String::new() };
+        let report = match mapping.decision {
             Decision::Ask => (
                 "undecided",
                 format!("has content and may be written: apply asks, or takes --directory {key}=send, fill or empty"),
@@ -162,9 +164,9 @@ impl Paths {
         &mut self,
         session: &mut Session,
         shipment: Shipment<'_>,
-        route: &Route,
+        mapping: &Mapping,
     ) -> Result<(&'static str, String), Failure> {
-        let (key, kind) = (&route.path.key, route.path.kind);
+        let (key, kind) = (&mapping.path.key, mapping.path.kind);
         let containers = shipment.cluster.release.iter().flat_map(|release| release.services.values());
         let was_sent = containers.flat_map(|service| service.container.uploads()).any(|upload| upload.name == *key);
         if matches!(kind, Kind::MissingFile | Kind::Special) || kind == Kind::Missing && was_sent {
@@ -176,11 +178,11 @@ impl Paths {
             let hint = "put it there; or, if it is on the nodes, write its absolute path";
             return Err(Failure::refused(format!("{key} {what}; nothing was applied")).hint(hint));
         }
-        let tree = self.list(session, route)?;
+        let tree = self.list(session, mapping)?;
         for private in [".env", ".git"].into_iter().filter(|name| tree.contains(name)) {
             session.terminal.notes([format!("{key} is uploaded with its {private}")]);
         }
-        let detail = match (kind, route.decision == Decision::ReadOnly && route.path.is_written) {
+        let detail = match (kind, mapping.decision == Decision::ReadOnly && mapping.path.is_written) {
             (Kind::Missing, _) => "does not exist on this machine, and is mounted as an empty directory".to_owned(),
             (_, true) => format!(
                 "is uploaded, {}, and mounted read-only; --directory {key}=send makes it writable",
@@ -193,28 +195,30 @@ impl Paths {
     }
 
     /// The directories below a path that are mounted, too, relative to it.
-    fn below(&self, route: &Route, wanted: impl Fn(&Route) -> bool) -> Vec<PathBuf> {
+    fn below(&self, mapping: &Mapping, wanted: impl Fn(&Mapping) -> bool) -> Vec<PathBuf> {
         let is_directory =
-            |other: &&Route| matches!(other.path.kind, Kind::Missing | Kind::EmptyDirectory | Kind::Directory);
-        let others =
-            self.routes.iter().filter(is_directory).filter(|other| other.path.key != route.path.key && wanted(other));
+            |other: &&Mapping| matches!(other.path.kind, Kind::Missing | Kind::EmptyDirectory | Kind::Directory);
+        let others = self
+            .mappings
+            .iter()
+            .filter(is_directory)
+            .filter(|other| other.path.key != mapping.path.key && wanted(other));
         others
-            .filter_map(|other| other.path.absolute.strip_prefix(&route.path.absolute).ok().map(Path::to_owned))
+            .filter_map(|other| other.path.absolute.strip_prefix(&mapping.path.absolute).ok().map(Path::to_owned))
             .collect()
     }
 
     /// Without what lies in volumes of its own.
-    fn list(&self, session: &mut Session, route: &Route) -> Result<Tree, Failure> {
-        let key = &route.path.key;
-        if let Some(outside) = &route.path.leads_to {
+    fn list(&self, session: &mut Session, mapping: &Mapping) -> Result<Tree, Failure> {
+        let key = &mapping.path.key;
+        if let Some(outside) = &mapping.path.leads_to {
             let why = format!("{key} leads out of the project's directory, to {}", outside.display());
             return Err(Failure::refused(why).hint("if that is meant to be uploaded, name it by its own relative path"));
         }
-        let tree = match route.path.kind {
+        let tree = match mapping.path.kind {
             Kind::Missing => Tree::empty(),
-            _ => {
-                Tree::list(&route.path.absolute, &self.volumes_below(route)).map_err(|error| unreadable(key, &error))?
-            }
+            _ => Tree::list(&mapping.path.absolute, &self.volumes_below(mapping))
+                .map_err(|error| unreadable(key, &error))?,
         };
         if let Some(link) = tree.outward_links.first() {
             let link = Path::new(key).join(link);
@@ -223,17 +227,18 @@ impl Paths {
                 link.display()
             )]);
         }
-        Ok(tree.with_directories(&self.below(route, |_| true)))
+        Ok(tree.with_directories(&self.below(mapping, |_| true)))
     }
 
-    fn volumes_below(&self, route: &Route) -> Vec<PathBuf> {
-        self.below(route, |other| other.mode().is_some_and(|mode| mode != DirectoryMode::Send))
+    fn volumes_below(&self, mapping: &Mapping) -> Vec<PathBuf> {
+        self.below(mapping, |other| other.mode().is_some_and(|mode| mode != DirectoryMode::Send))
     }
 
-    fn warn_if_changed(&self, session: &mut Session, route: &Route, known: &Directory) {
+    fn warn_if_changed(&self, session: &mut Session, mapping: &Mapping, known: &Directory) {
         let (key, has_content) =
-            (&route.path.key, matches!(route.path.kind, Kind::Directory | Kind::File | Kind::DataFile));
-        let now = || Tree::list(&route.path.absolute, &self.volumes_below(route)).and_then(|tree| tree.fingerprint());
+            (&mapping.path.key, matches!(mapping.path.kind, Kind::Directory | Kind::File | Kind::DataFile));
+        let now =
+            || Tree::list(&mapping.path.absolute, &self.volumes_below(mapping)).and_then(|tree| tree.fingerprint());
         let is_other = || known.fingerprint == NO_CONTENT || now().ok().is_none_or(|now| now != known.fingerprint);
         if has_content && !known.fingerprint.is_empty() && is_other() {
             session.terminal.notes([format!(
@@ -245,7 +250,7 @@ impl Paths {
 
     /// The spec as far as it is known before anything is uploaded, for the question of permissions.
     pub fn rewritten(&self, spec: &ProjectSpec) -> ProjectSpec {
-        mounts::rewrite(spec, &self.routes, &self.directories, &BTreeMap::new())
+        mounts::rewrite(spec, &self.mappings, &self.directories, &BTreeMap::new())
     }
 
     /// Uploads what is to be uploaded, and returns the spec with it.
@@ -256,23 +261,23 @@ impl Paths {
         spec: &ProjectSpec,
     ) -> Result<ProjectSpec, Failure> {
         let mut uploads = BTreeMap::new();
-        for route in &self.routes {
-            let key = &route.path.key;
+        for mapping in &self.mappings {
+            let key = &mapping.path.key;
             let Some(tree) = self.trees.remove(key) else { continue };
-            let keep = match route.mode() {
-                Some(DirectoryMode::Send) if route.path.is_written => Keep::Owners,
+            let keep = match mapping.mode() {
+                Some(DirectoryMode::Send) if mapping.path.is_written => Keep::Owners,
                 Some(DirectoryMode::Fill) => Keep::All,
                 _ => Keep::Little,
             };
             let digest = Box::pin(store(session, shipment, key, tree, keep)).await?;
-            let is_missing = route.path.kind == Kind::Missing && route.mode().is_none_or(|mode| !mode.is_volume());
+            let is_missing = mapping.path.kind == Kind::Missing && mapping.mode().is_none_or(|mode| !mode.is_volume());
             let upload = Upload { name: if is_missing { format!("{key} (missing)") } else { key.clone() }, digest };
             match self.directories.get_mut(key).filter(|directory| directory.mode.is_volume()) {
                 Some(directory) => directory.seed = Some(upload),
                 None => _ = uploads.insert(key.clone(), upload),
             }
         }
-        Ok(mounts::rewrite(spec, &self.routes, &self.directories, &uploads))
+        Ok(mounts::rewrite(spec, &self.mappings, &self.directories, &uploads))
     }
 }
 

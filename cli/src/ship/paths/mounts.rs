@@ -9,42 +9,43 @@ use proto::spec::{
 };
 
 use super::decide::Decision;
-use super::route::Route;
+use super::mapping::Mapping;
 
 type Directories = BTreeMap<String, Directory>;
 
 pub fn rewrite(
     spec: &ProjectSpec,
-    routes: &[Route],
+    mappings: &[Mapping],
     directories: &Directories,
     uploads: &BTreeMap<String, Upload>,
 ) -> ProjectSpec {
     let mut spec = ProjectSpec { directories: directories.clone(), ..spec.clone() };
-    let by_path: BTreeMap<&Path, &Route> = routes.iter().map(|route| (route.path.absolute.as_path(), route)).collect();
+    let by_path: BTreeMap<&Path, &Mapping> =
+        mappings.iter().map(|mapping| (mapping.path.absolute.as_path(), mapping)).collect();
     for service in spec.services.values_mut() {
         let (mut used, mut nested) = (Vec::new(), Vec::new());
         for mount in &mut Arc::make_mut(&mut service.container).mounts {
             let MountSource::Bind { path, .. } = &mount.source else { continue };
-            let Some(route) = by_path.get(Path::new(path)) else { continue };
+            let Some(mapping) = by_path.get(Path::new(path)) else { continue };
             // Under Compose, a directory shows what other services write below it.
-            for below in routes.iter().filter(|below| below.mode().is_some_and(|mode| mode != DirectoryMode::Send)) {
+            for below in mappings.iter().filter(|below| below.mode().is_some_and(|mode| mode != DirectoryMode::Send)) {
                 let within = below
                     .path
                     .absolute
-                    .strip_prefix(&route.path.absolute)
+                    .strip_prefix(&mapping.path.absolute)
                     .ok()
-                    .filter(|_| below.path.key != route.path.key);
-                if let Some(within) = within.filter(|_| !is_on_host(route, directories)) {
+                    .filter(|_| below.path.key != mapping.path.key);
+                if let Some(within) = within.filter(|_| !is_on_host(mapping, directories)) {
                     let target = Path::new(&mount.target).join(within).to_string_lossy().into_owned();
                     nested.push((Mount { target, ..mount.clone() }, below));
                 }
             }
-            used.extend(redirect(mount, route, directories, uploads));
+            used.extend(redirect(mount, mapping, directories, uploads));
         }
         let container = Arc::make_mut(&mut service.container);
-        for (mut mount, route) in nested {
+        for (mut mount, mapping) in nested {
             if !container.mounts.iter().any(|own| own.target.trim_end_matches('/') == mount.target) {
-                used.extend(redirect(&mut mount, route, directories, uploads));
+                used.extend(redirect(&mut mount, mapping, directories, uploads));
                 container.mounts.push(mount);
             }
         }
@@ -68,28 +69,28 @@ pub fn rewrite(
     spec
 }
 
-/// The volume or host path that a route leads to, with its key.
-fn holder<'a>(route: &'a Route, directories: &'a Directories) -> Option<(&'a String, &'a Directory)> {
-    let key = route.inside.as_ref().map_or(&route.path.key, |(key, _)| key);
+/// The volume or host path that a mapping leads to, with its key.
+fn holder<'a>(mapping: &'a Mapping, directories: &'a Directories) -> Option<(&'a String, &'a Directory)> {
+    let key = mapping.inside.as_ref().map_or(&mapping.path.key, |(key, _)| key);
     directories.get_key_value(key).filter(|(_, known)| known.mode != DirectoryMode::Send)
 }
 
-fn is_on_host(route: &Route, directories: &Directories) -> bool {
-    holder(route, directories).is_some_and(|(_, known)| known.mode == DirectoryMode::Host)
+fn is_on_host(mapping: &Mapping, directories: &Directories) -> bool {
+    holder(mapping, directories).is_some_and(|(_, known)| known.mode == DirectoryMode::Host)
 }
 
 /// Gives a bind mount its new source. Returns the volume or host path that it now uses.
 fn redirect<'a>(
     mount: &mut Mount,
-    route: &'a Route,
+    mapping: &'a Mapping,
     directories: &'a Directories,
     uploads: &BTreeMap<String, Upload>,
 ) -> Option<(&'a String, &'a Directory)> {
-    let within = route.inside.as_ref().map(|(_, within)| within.to_string_lossy().into_owned());
-    let Some((key, directory)) = holder(route, directories) else {
-        let unsent = || Upload { name: route.path.key.clone(), digest: String::new() };
-        mount.source = MountSource::Upload(uploads.get(&route.path.key).cloned().unwrap_or_else(unsent));
-        (mount.read_only, mount.selinux) = (mount.read_only || route.decision == Decision::ReadOnly, None);
+    let within = mapping.inside.as_ref().map(|(_, within)| within.to_string_lossy().into_owned());
+    let Some((key, directory)) = holder(mapping, directories) else {
+        let unsent = || Upload { name: mapping.path.key.clone(), digest: String::new() };
+        mount.source = MountSource::Upload(uploads.get(&mapping.path.key).cloned().unwrap_or_else(unsent));
+        (mount.read_only, mount.selinux) = (mount.read_only || mapping.decision == Decision::ReadOnly, None);
         return None;
     };
     match &mut mount.source {

@@ -42,7 +42,9 @@ fn files_follow_the_release_and_data_stays() {
     assert_eq!([read("bot", "/data/first"), read("web", "/certs/cert")], ["from users", "renewed"]);
 
     // The same directory under another spelling would be a new, empty volume.
-    team.refuses("sed 's|[.]/certs|./tls|g' compose.yaml | ctl apply -f -", "dir-certs");
+    let renamed = "sed 's|[.]/certs|./tls|g' compose.yaml | ctl apply -f -";
+    team.refuses(renamed, "--leave-data dir-certs");
+    team.refuses(&format!("{renamed} --directory ./tls=empty"), "--leave-data dir-certs");
 
     team.ok("mv html ../elsewhere; ln -s ../elsewhere html");
     team.refuses("ctl apply", "leads out of the project");
@@ -58,15 +60,30 @@ fn a_directory_on_the_node_itself_stays_where_it_is() {
     assert_eq!(node.ok("cat db/table"), "rows\nmore");
     assert_eq!(team.host_of("db"), Some(0));
 
-    // Another checkout, on the laptop, goes on with it, also after the project was deleted.
+    // Another checkout, on the laptop, goes on with it. After a deletion, ctl cannot be sure that it is meant.
     let rows = || team.ok("ctl exec app/db -- busybox cat /db/table");
-    team.ok(&format!("cp {}/compose.yaml .; ctl delete project app; ctl apply", node.engine.beside().display()));
-    assert_eq!(rows(), "rows\nmore");
+    let (checkout, table) = (node.engine.beside().display().to_string(), "rows\nmore");
+    team.ok(&format!("cp {checkout}/compose.yaml .; ctl apply; ctl delete project app"));
+    team.refuses("ctl apply", "--directory ./db=host");
+    team.ok("ctl apply --directory ./db=host");
+    assert_eq!(rows(), table);
 
+    // The flags that a pipeline passes with every apply never take a service away from its data.
+    let leave = format!("--leave-data {checkout}/db");
     team.write("db/table", "the laptop's");
-    team.ok("ctl apply --directory ./db=fill; ctl rollout undo app/db");
-    team.refuses("ctl apply", "has data both in");
-    team.refuses("ctl apply --directory ./db=fill", "has data both in");
+    team.refuses("ctl apply --directory ./db=empty", &leave);
+    team.ok(&format!("ctl apply --directory ./db=fill {leave}"));
+    assert_eq!(rows(), "the laptop's");
+    team.ok("ctl rollout undo app/db");
+    for flags in ["", "--directory ./db=fill", "--directory ./db=empty", "--directory ./db=send"] {
+        team.refuses(&format!("ctl apply {flags}"), "has data both in");
+    }
     team.ok("ctl apply --directory ./db=host; ctl apply");
-    assert_eq!(rows(), "rows\nmore");
+    assert_eq!(rows(), table);
+
+    team.ok("ctl delete project app");
+    team.refuses("ctl apply --directory ./db=host", "--directory ./db=host --leave-data dir-db");
+    team.ok(&format!("ctl apply --directory ./db=empty {leave}"));
+    assert_eq!(rows(), "the laptop's");
+    assert_eq!(node.ok("cat db/table"), table);
 }

@@ -1,8 +1,10 @@
-//! A login is stored once, and serves every node, also one that joins later.
+//! A login is stored once, and serves every node, also one that joins later. A name means the laptop's
+//! image or the registry's, and changes sides only when the user says so.
 
 use tests::docker::cluster::Cluster;
-use tests::docker::engine_kind::Engines;
+use tests::docker::engine_kind::{EngineKind, Engines};
 use tests::docker::registry::{PASSWORD, REGISTRY, Registry};
+use tests::docker::team::Team;
 use tests::docker::{IMAGE, until_true};
 
 #[test]
@@ -34,4 +36,36 @@ fn a_private_registry_serves_a_host_that_joins_later() {
     let running = first.running_containers();
     first.ok(&format!("ctl registry logout {REGISTRY} -p app; echo '{PASSWORD}' | {login}; ctl apply"));
     assert_eq!(first.running_containers(), running, "a login is no part of a release");
+}
+
+#[test]
+fn only_a_pull_by_name_replaces_an_upload_and_no_local_build_replaces_the_registry() {
+    let team = Team::with_nodes(1, EngineKind::Classic);
+    let storage = team.laptop().engine.beside().join("registry").display().to_string();
+    let _registries = [team.laptop(), team.server()].map(|host| Registry::on(host, &storage));
+    let image = format!("{REGISTRY}/web:1");
+    let web = format!("image: '{image}', entrypoint: [sleep, '9000'], stop_signal: KILL");
+    team.write("compose.yaml", &format!("services:\n  web: {{{web}}}\n"));
+    let build = |mark: &str| format!("printf 'FROM {IMAGE}\\nENV MARK={mark}\\n' | docker build -q -t {image} -");
+    let running = || team.ok("ctl exec app/web -- sh -c 'echo $MARK'");
+    team.ok(&format!("{}; ctl apply", build("uploaded")));
+    team.ok(&format!(
+        "{}; echo '{PASSWORD}' | docker login {REGISTRY} -u ci --password-stdin; docker push -q {image}",
+        build("published")
+    ));
+    assert!(team.says("ctl pull").contains("pull web"));
+    team.refuses("ctl pull web", "ctl registry login");
+
+    // On a terminal, the password is typed after its prompt, and is not shown.
+    let typed = team.ok(&format!(
+        "{{ until grep -qs Password: screen; do sleep 0.1; done; echo '{PASSWORD}'; }} |
+         script -qefc 'ctl registry login {REGISTRY} --username ci' screen"
+    ));
+    assert!(typed.contains("Password:") && !typed.contains(PASSWORD), "{typed}");
+    team.ok("ctl pull web; ctl apply");
+    assert_eq!(running(), "published");
+
+    let said = team.says(&format!("{}; ctl apply", build("forgotten")));
+    assert!(said.contains("from its registry"), "{said}");
+    assert_eq!(running(), "published");
 }

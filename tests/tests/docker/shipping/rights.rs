@@ -1,15 +1,10 @@
 //! The cluster's admin grants permissions and stores secrets for one project, without a trip to the hosts.
 
+use rustix::process::Signal;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
 use tests::docker::laptop::IDLE;
-
-fn host_that_allows(allow: &'static str) -> Host {
-    let mut host = Host::bare(EngineKind::Classic);
-    host.allow = allow;
-    host
-}
 
 fn write(host: &Host, name: &str, keys: &str, rest: &str) {
     host.write("compose.yaml", &(project(name, &[service("web", IDLE, &format!("    {keys}\n"))]) + rest));
@@ -17,8 +12,12 @@ fn write(host: &Host, name: &str, keys: &str, rest: &str) {
 
 #[test]
 fn a_grant_is_for_one_project_and_the_host_has_the_last_word() {
-    let host = host_that_allows("cluster");
-    host.cluster(&["init", "--listen", "127.0.0.1", "--deny", "privileged"]).expect(0);
+    // `--allow cluster` is the default of the first host, also when the command is repeated after a reboot.
+    let host = Host::bare(EngineKind::Classic);
+    let init = ["cluster", "init", "--listen", "127.0.0.1", "--deny", "privileged", "--dir", &host.path("")];
+    host.ctl(&init).expect(0);
+    host.end("agent", Signal::KILL);
+    host.ctl(&init).expect(0);
     let mount = format!("volumes: ['{}:/x:ro']", host.ok("mkdir shared; realpath shared"));
     write(&host, "app", &mount, "");
     host.refuses("ctl apply", "--allow host-paths");
@@ -36,7 +35,7 @@ fn a_grant_is_for_one_project_and_the_host_has_the_last_word() {
 
 #[test]
 fn an_external_secret_is_the_projects_own() {
-    let host = host_that_allows("cluster");
+    let host = Host::bare(EngineKind::Classic);
     host.init();
     let external = "secrets: {key: {external: true}}\n";
     write(&host, "app", "secrets: [key]", external);

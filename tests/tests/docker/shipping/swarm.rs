@@ -4,6 +4,7 @@ use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::laptop::IDLE;
+use tests::docker::{until, until_true};
 
 #[test]
 fn a_stack_finds_its_manager_its_names_and_its_fixed_addresses() {
@@ -25,10 +26,16 @@ fn a_stack_finds_its_manager_its_names_and_its_fixed_addresses() {
     for name in ["one", "two"] {
         for target in [format!("{name}_api"), "172.28.5.10".to_owned()] {
             let fetch = format!("ctl exec {name}/client -- busybox wget -qO- http://{target}/");
-            let answer = tests::docker::until(&fetch, || Some(host.sh(&fetch)).filter(|said| said.exit == 0));
+            let answer = until(&fetch, || Some(host.sh(&fetch)).filter(|said| said.exit == 0));
             assert_eq!(answer.out, format!("{name} pi.1"), "{target}");
         }
     }
+    host.apply(&stack("two", "172.28.6"));
+    until_true("another project's address leads nowhere", || {
+        let said = host.sh("ctl exec two/client -- busybox timeout 2 busybox wget -qO- http://172.28.5.10/");
+        assert!(!said.out.contains("one"), "{said:?}");
+        said.exit != 0
+    });
     let refused = host.submit("apply", &stack("three", "10.88.0")).expect(1);
     assert!(refused.err.contains("10.88.0.0/24"), "the hosts' own network: {refused:?}");
 }
