@@ -31,10 +31,7 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
             "is built by apply; `pull_policy: always` pulls it instead".to_owned()
         } else if present.is_some_and(|present| !present.image_id.is_empty()) && !is_named {
             // On Docker Hub, the name of a local image may be somebody else's.
-            format!(
-                "came from no registry and is not pulled; `{} pull {name}` replaces it by the registry's",
-                session.ctl()
-            )
+            format!("came from no registry and is not pulled; to take the registry's, add `{name}` to this command")
         } else {
             images.insert(image, (container.platform.clone(), present.map(|present| &present.image_digest)));
             continue;

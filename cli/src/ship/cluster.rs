@@ -6,7 +6,7 @@ use std::net::{IpAddr, UdpSocket};
 use proto::artifact::{ArtifactOrigin, Manifest};
 use proto::id::{ProjectName, ServiceName};
 use proto::needs::{Ability, Grants, NodePolicy};
-use proto::spec::{ContainerSpec, ProjectSpec};
+use proto::spec::{ContainerSpec, MountSource, ProjectSpec};
 use proto::v1;
 
 use crate::client::Client;
@@ -25,6 +25,8 @@ pub struct Deployment {
     pub volumes: BTreeSet<String>,
     /// Without their layers; the newest first.
     pub artifacts: Vec<Manifest>,
+    /// The names of the images that `ctl pull` has fetched for the next release.
+    pub pulled: BTreeSet<String>,
     pub nodes: Vec<DeploymentNode>,
     pub granted: Grants,
     /// The digests of stored secrets, by name.
@@ -62,6 +64,7 @@ impl Deployment {
             release: answer.release.map(ProjectSpec::try_from).transpose().map_err(unreadable)?,
             volumes: answer.volumes.into_iter().collect(),
             artifacts: answer.artifacts.into_iter().filter_map(|artifact| artifact.manifest?.try_into().ok()).collect(),
+            pulled: answer.pulled.into_iter().collect(),
             nodes,
             granted: settings.permissions.iter().filter_map(|word| word.parse().ok()).collect(),
             secrets: settings.secrets.into_iter().map(|(name, secret)| (name, secret.digest)).collect(),
@@ -72,6 +75,15 @@ impl Deployment {
     /// The service's container in the present release, if its image has this name.
     pub fn present(&self, service: &ServiceName, image: &str) -> Option<&ContainerSpec> {
         Some(&*self.release.as_ref()?.services.get(service)?.container).filter(|container| container.image == image)
+    }
+
+    /// Whether the present release mounts this volume or host path.
+    pub fn is_mounted(&self, place: &str) -> bool {
+        let services = self.release.iter().flat_map(|release| release.services.values());
+        services.flat_map(|service| &service.container.mounts).any(|mount| match &mount.source {
+            MountSource::Volume { name, .. } => name == place,
+            _ => mount.host_path() == Some(place),
+        })
     }
 
     pub fn artifact(&self, id: &str) -> Option<&Manifest> {

@@ -123,7 +123,9 @@ impl Pinning<'_> {
     }
 
     fn is_from_registry(&self, service: &ServiceName, name: &str) -> bool {
-        self.shipment.cluster.present(service, name).is_some_and(|present| !present.image_digest.is_empty())
+        let cluster = self.shipment.cluster;
+        cluster.pulled.contains(name)
+            || cluster.present(service, name).is_some_and(|present| !present.image_digest.is_empty())
     }
 
     async fn local(&self, name: &str) -> Result<Option<LocalImage>, Failure> {

@@ -25,6 +25,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         usable.logins.extend(settings.logins.clone());
         usable.secrets.extend(settings.secrets.clone());
     }
+    let pulled = state.settings_of(Some(project)).into_iter().flat_map(|settings| &settings.pulled);
     v1::GetDeploymentResponse {
         release: state.project(project).map(|project| (&outline(project.spec())).into()),
         volumes: volumes.into_iter().cloned().collect(),
@@ -32,6 +33,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         nodes: state.nodes().map(|node| node_view(state, node)).collect(),
         settings: Some(settings_view(Some(project), &usable)),
         is_admin,
+        pulled: pulled.filter(|(_, digest)| !digest.is_empty()).map(|(name, _)| name.clone()).collect(),
     }
 }
 

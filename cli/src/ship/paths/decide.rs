@@ -20,7 +20,7 @@ pub struct Situation<'a> {
     pub inside: Option<DirectoryMode>,
     /// That is a volume which this apply creates.
     pub is_inside_new: bool,
-    /// The host path that it had is not on this machine, or is this very path.
+    /// The host path that it had on this node is gone, or the user leaves it.
     pub has_moved: bool,
     /// ctl runs on a node.
     pub is_on_node: bool,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use compose::Loaded;
 use proto::spec::{Directory, DirectoryMode, MountSource};
 
-use super::found::RelativePath;
+use super::found::{self, RelativePath};
 use crate::exit::Failure;
 use crate::output::shell_word;
 use crate::ship::Shipment;
@@ -17,6 +17,14 @@ pub fn volume(cluster: &Deployment, key: &str) -> Option<Directory> {
     let name = key.rsplit('/').next().unwrap_or_default().to_owned();
     let both = [Directory::of(DirectoryMode::Empty), Directory { path: name, ..Directory::of(DirectoryMode::Fill) }];
     both.into_iter().find(|directory| cluster.volumes.contains(&directory.volume(key)))
+}
+
+/// A volume that was left for a host path or an upload has old data, and `fill` would go on with that.
+pub fn refuse_to_fill(key: &str, volume: &Directory) -> Failure {
+    let (volume, key) = (volume.volume(key), shell_word(key));
+    Failure::refused(format!("{key} cannot fill the volume {volume}, which has earlier data; nothing was applied"))
+        .hint(format!("to go on with that data, use --directory {key}=empty"))
+        .hint("to fill it anew, first back it up and remove it; see `ctl volume --help`")
 }
 
 /// The host path that the project has, or has left behind, in place of this one. Refuses where that would be a guess.
@@ -90,16 +98,22 @@ fn mounted<'a>(
 /// The host path that a deleted project has left behind in place of this one.
 fn kept<'a>(cluster: &'a Deployment, loaded: &Loaded, path: &RelativePath) -> Option<&'a str> {
     let left = || cluster.volumes.iter().filter(|name| cluster.release.is_none() && name.starts_with('/'));
-    let ending = ending(&path.key);
-    let is_alike = |name: &&String| Path::new(name).ends_with(&ending) && !is_still_written(loaded, name);
+    let own = ending(&path.key);
+    // `./db/data` has a better claim to /srv/shop/db/data than `./data`.
+    let others =
+        Vec::from_iter(loaded.relative_paths.iter().map(|text| ending(&found::key(&loaded.dir, text.as_ref()))));
+    let is_claimed = |name: &Path| others.iter().any(|other| name.ends_with(other) && !own.ends_with(other));
+    let is_alike = |name: &&String| {
+        Path::new(name).ends_with(&own) && !is_claimed(name.as_ref()) && !is_still_written(loaded, name)
+    };
     match Vec::from_iter(left().filter(is_alike))[..] {
-        [only] if ending.iter().next().is_some() => Some(only),
+        [only] if own.iter().next().is_some() => Some(only),
         _ => left().find(|name| Path::new(name) == path.absolute).map(String::as_str),
     }
 }
 
 /// What all checkouts have in common.
-fn ending(key: &str) -> PathBuf {
+pub fn ending(key: &str) -> PathBuf {
     Path::new(key).iter().filter(|part| *part != "." && *part != "..").collect()
 }
 

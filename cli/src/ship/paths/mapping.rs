@@ -20,8 +20,6 @@ pub struct Mapping {
     pub decision: Decision,
     /// With `Decision::Inside`: the key of the volume or host path that it lies in, and its path within that.
     pub inside: Option<(String, PathBuf)>,
-    /// From `--directory PATH=MODE`.
-    pub answer: Option<DirectoryMode>,
 }
 
 impl Mapping {
@@ -52,6 +50,11 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
         let (answer, known) = (answers.get(&path.absolute).copied(), remembered.get(&path.key));
         let volume = deployed::volume(cluster, &path.key);
         let deployed = deployed::host_path(shipment, loaded, &path, &remembered, answer)?;
+        let was_left = known.is_some_and(|known| !known.mode.is_volume());
+        if let Some(volume) = volume.as_ref().filter(|_| was_left && answer == Some(DirectoryMode::Fill)) {
+            return Err(deployed::refuse_to_fill(&path.key, volume));
+        }
+        let was_here = known.zip(cluster.here()).is_some_and(|(known, node)| known.node == node.name);
         let is_new = |key: &String| !remembered.contains_key(key) && deployed::volume(cluster, key).is_none();
         let host_path = known.filter(|known| known.mode == DirectoryMode::Host).map(|known| &*known.path).or(deployed);
         let situation = Situation {
@@ -61,7 +64,7 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
             volume: volume.as_ref(),
             inside: above.as_ref().map(|(_, mode, _)| *mode),
             is_inside_new: above.as_ref().is_some_and(|(key, mode, _)| mode.is_volume() && is_new(key)),
-            has_moved: host_path.is_some_and(|old| Path::new(old) == path.absolute || !Path::new(old).exists()),
+            has_moved: host_path.is_some_and(|old| shipment.args.leaves(old) || was_here && !Path::new(old).exists()),
             is_on_node: cluster.here().is_some(),
             is_written: path.is_written,
         };
@@ -75,7 +78,7 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
             open.extend((decision == Decision::Ask).then(|| path.key.clone()));
         }
         let inside = above.filter(|_| decision == Decision::Inside).map(|(key, _, within)| (key, within));
-        let mapping = Mapping { path, decision, inside, answer };
+        let mapping = Mapping { path, decision, inside };
         holders.extend(mapping.mode().map(|mode| (mapping.path.absolute.clone(), (mapping.path.key.clone(), mode))));
         mappings.push(mapping);
     }

@@ -72,7 +72,7 @@ impl Paths {
             paths.reports.push(PathReport { path: key.clone(), action, detail });
         }
         let rewritten = paths.rewritten(&loaded.spec);
-        left_data::refuse(shipment, &paths.mappings, &loaded.spec, &rewritten)?;
+        left_data::refuse(shipment, &paths.mappings, loaded, &rewritten)?;
         // The nodes need not keep the first content of a volume that is no longer mounted.
         for (key, known) in &mut paths.directories {
             known.seed = known.seed.take().filter(|_| rewritten.volumes.contains_key(&known.volume(key)));
@@ -108,11 +108,14 @@ impl Paths {
             }
             Decision::Keep(known) if known.mode == DirectoryMode::Host => (known.clone(), stays_on_host(known)),
             Decision::Keep(known) => {
+                let (name, cluster) = (known.volume(key), shipment.cluster);
+                if cluster.volumes.contains(&name) && !cluster.is_mounted(&name) {
+                    session.terminal.notes([format!(
+                        "{key} gets the volume {name} as an earlier release left it; nothing is sent from this machine"
+                    )]);
+                }
                 self.warn_if_changed(session, mapping, known);
-                (
-                    known.clone(),
-                    ("volume", format!("is the volume {}, which apply never overwrites", known.volume(key))),
-                )
+                (known.clone(), ("volume", format!("is the volume {name}, which apply never overwrites")))
             }
             Decision::Becomes(DirectoryMode::Host) => {
                 let away = || Failure::usage(format!("{key} cannot stay this host's path: ctl does not run on a node"));

@@ -38,7 +38,8 @@ fn files_follow_the_release_and_data_stays() {
     assert_eq!([read("web", "/web.conf"), read("web", "/html/deep/index.html")], ["one", "page one"]);
 
     // Neither a new task nor a new project fills the volume again.
-    team.ok("ctl delete project app; ctl apply --directory ./data=fill");
+    team.refuses("ctl delete project app; ctl apply --directory ./data=send", "--leave-data dir-data");
+    team.ok("ctl apply --directory ./data=fill");
     assert_eq!([read("bot", "/data/first"), read("web", "/certs/cert")], ["from users", "renewed"]);
 
     // The same directory under another spelling would be a new, empty volume.
@@ -86,4 +87,39 @@ fn a_directory_on_the_node_itself_stays_where_it_is() {
     team.ok(&format!("ctl apply --directory ./db=empty {leave}"));
     assert_eq!(rows(), "the laptop's");
     assert_eq!(node.ok("cat db/table"), table);
+}
+
+#[test]
+fn no_edit_of_the_mounts_takes_a_service_away_from_its_data() {
+    let team = Team::with_nodes(1, EngineKind::Installed);
+    let write = |services: &[(&str, &str)]| {
+        let one = |(name, mounts): &(&str, &str)| service(name, IDLE, &format!("    volumes: [{mounts}]\n"));
+        team.write("compose.yaml", &project("app", &Vec::from_iter(services.iter().map(one))));
+    };
+    let (app, proxy) = (("app", "./data:/data"), ("proxy", "./data/uploads:/srv"));
+    write(&[app, proxy]);
+    team.ok("ctl apply; ctl exec app/app -- sh -c 'echo precious >/data/uploads/file'");
+
+    for (services, flags, hint) in [
+        (&[app, ("proxy", "")][..], "", "let app mount ./data/uploads at /data/uploads"),
+        (&[("app", "./data/part:/data"), proxy], "", "let app mount ./data at /data"),
+        (&[("renamed", "./other:/data"), proxy], "--prune", "let app mount ./data at /data"),
+        (&[app, proxy, ("new", "./data/part:/x")], "--directory ./data/part=empty", "leave out --directory"),
+        (&[app, proxy], "--directory ./data=send", "use --directory ./data=empty"),
+    ] {
+        write(services);
+        team.refuses(&format!("ctl apply {flags}"), hint);
+    }
+
+    // The first hint, followed. A new path of another service needs no confirmation while `app` stays.
+    write(&[("app", "./data:/data, ./data/uploads:/data/uploads"), ("proxy", "")]);
+    team.ok("ctl apply");
+    write(&[("proxy", "./logs:/logs")]);
+    team.ok("ctl apply");
+    assert_eq!(team.ok("ctl exec app/app -- busybox cat /data/uploads/file"), "precious");
+
+    // A volume that was left is neither filled nor taken again in silence.
+    team.ok("mkdir logs; touch logs/old; ctl apply --directory ./logs=send --leave-data dir-logs");
+    team.refuses("ctl apply --directory ./logs=fill", "has earlier data");
+    assert!(team.says("ctl plan --directory ./logs=empty").contains("as an earlier release left it"));
 }
