@@ -119,7 +119,10 @@ impl Artifacts {
         volume: &NewVolume<'_>,
         marker: &Path,
     ) -> Result<(), Failure> {
-        let (_unpacked, content) = self.unpack(volume.project, volume.seed, scratch).await?;
+        let (_unpacked, content) = self
+            .unpack(volume.project, volume.seed, scratch)
+            .await
+            .map_err(|why| format!("it {}: {why}", proto::cause::NOT_SHIPPED))?;
         if !content.is_dir() {
             return Err("it is no directory".into());
         }

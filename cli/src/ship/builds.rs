@@ -4,7 +4,7 @@
 //! that, this machine's engine tries by emulation.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use builder::{BuildEngine, BuildLine, build_image};
 use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, repository};
@@ -268,15 +268,16 @@ async fn run(
     place: &str,
 ) -> Result<(), Failure> {
     let (client, project) = (shipment.client.clone(), shipment.cluster.project.to_string());
-    let logins = Arc::new(BuildLogins { own: docker_config(session), client, project });
+    let logins = Arc::new(BuildLogins { own: docker_config(session), client, project, problem: OnceLock::new() });
     let (terminal, name) = (&mut session.terminal, build.spec.tag());
     let services = Vec::from_iter(build.services.iter().map(ServiceName::as_str)).join(", ");
     terminal.say(&format!("building {name} for {services}{place}"));
-    let built = Box::pin(build_image(engine, spec, Some(logins), &mut |line| show(terminal, &line))).await;
+    let built = Box::pin(build_image(engine, spec, Some(logins.clone()), &mut |line| show(terminal, &line))).await;
     if terminal.live {
         terminal.say_inline("\r\x1b[2K");
     }
     built.map_err(|error| {
+        terminal.notes(logins.problem.get());
         let words = error.to_string().replace(spec.tag(), name);
         let mut lines = words.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();

@@ -1,5 +1,7 @@
 //! Registry logins during an apply: those that a build uses, and the offer of this machine's own to the cluster.
 
+use std::sync::OnceLock;
+
 use proto::image_name::registry;
 use proto::login::Login;
 use shipping::docker_config::DockerConfig;
@@ -19,13 +21,17 @@ pub struct BuildLogins {
     pub own: DockerConfig,
     pub client: Client,
     pub project: String,
+    /// Why this machine's login could not be had, for when the build fails.
+    pub problem: OnceLock<String>,
 }
 
 #[tonic::async_trait]
 impl builder::Logins for BuildLogins {
     async fn login(&self, registry: &str) -> Option<Login> {
-        if let Ok(Some(own)) = self.own.login(registry).await {
-            return Some(own);
+        match self.own.login(registry).await {
+            Ok(Some(own)) => return Some(own),
+            Ok(None) => {}
+            Err(why) => _ = self.problem.set(why),
         }
         let (client, project, registry) = (self.client.clone(), self.project.clone(), registry.to_owned());
         // The client's futures are not `Send` for every lifetime, which BuildKit's session needs.

@@ -110,7 +110,10 @@ async fn ask_helper(name: &str, registry: &str) -> Result<Option<(String, String
         return if said.contains("credentials not found") {
             Ok(None)
         } else {
-            Err(format!("{program}: {}", output.status))
+            // By the protocol a helper prints its error to stdout. Its stderr may be a trace with secrets.
+            let first = said.lines().map(str::trim).find(|line| !line.is_empty() && !line.contains("Secret"));
+            let status = output.status.to_string();
+            Err(format!("{program} has failed: {}", proto_model::chain::shorten(first.unwrap_or(&status), 200)))
         };
     }
     let answer: Value = serde_json::from_str(&said).map_err(|_| format!("{program} did not print JSON"))?;

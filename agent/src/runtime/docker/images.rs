@@ -108,12 +108,12 @@ impl DockerRuntime {
         access: &RegistryAccess,
     ) -> Result<String, RuntimeError> {
         let (thing, limit) = (Object::Image(reference), self.deadlines().registry);
-        let login = self.login(reference, access).await;
+        let (login, problem) = self.login(reference, access).await;
         let asked = self.call(REGISTRY, thing, limit, |docker| async move {
             logged_in(docker, login).inspect_registry_image(reference, None).await
         });
         let missing = || RuntimeError::NotFound { what: format!("the digest of `{reference}`") };
-        asked.await?.descriptor.digest.ok_or_else(missing)
+        asked.await.map_err(|error| explained(error, problem))?.descriptor.digest.ok_or_else(missing)
     }
 
     pub(super) async fn confirm_digest(&self, reference: &str) -> bool {
@@ -129,18 +129,22 @@ impl DockerRuntime {
         self.shared.in_registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The host's own login is read anew each time, because a cloud's token lasts only hours.
-    async fn login(&self, reference: &str, access: &RegistryAccess) -> Option<Login> {
+    /// The host's own login is read anew each time, because a cloud's token lasts only hours. Also returns why it could
+    /// not be had.
+    async fn login(&self, reference: &str, access: &RegistryAccess) -> (Option<Login>, Option<String>) {
         let granted = [Permission::HostLogins].into();
         if access.host_logins && NodePolicy(&self.features_at("")).allows(Permission::HostLogins, &granted) {
             let registry = proto::image_name::registry(reference);
             match DockerConfig::of(|name| std::env::var(name).ok()).login(&registry).await {
                 Ok(None) => {}
-                Ok(login) => return login,
-                Err(cause) => tracing::warn!(registry, cause, "cannot get this host's login"),
+                Ok(login) => return (login, None),
+                Err(cause) => {
+                    tracing::warn!(registry, cause, "cannot get this host's login");
+                    return (access.login.clone(), Some(cause));
+                }
             }
         }
-        access.login.clone()
+        (access.login.clone(), None)
     }
 
     pub(super) async fn name_if_free(&self, reference: &str, name: &str) -> Result<(), RuntimeError> {
@@ -174,13 +178,14 @@ impl DockerRuntime {
         access: &RegistryAccess,
     ) -> Result<(), RuntimeError> {
         let _turn = self.shared.pulls.acquire().await.ok();
-        let pulled = self.pull_to_the_end(reference, platform, self.login(reference, access).await).await;
+        let (login, problem) = self.login(reference, access).await;
+        let pulled = self.pull_to_the_end(reference, platform, login).await;
         if pulled.is_ok()
             && let Ok(Some(image)) = self.image_info(reference).await
         {
             self.in_registry().insert(image.id);
         }
-        pulled.map_err(|error| match error {
+        let pulled = pulled.map_err(|error| match error {
             RuntimeError::Refused { cause, .. } | RuntimeError::Conflict { cause, .. } => {
                 RuntimeError::Pull { image: reference.to_owned(), cause: pull_cause(&cause) }
             }
@@ -188,7 +193,8 @@ impl DockerRuntime {
                 RuntimeError::Pull { image: reference.to_owned(), cause: pull_cause(&format!("manifest for {what}")) }
             }
             other => other,
-        })
+        });
+        pulled.map_err(|error| explained(error, problem))
     }
 
     /// Reads the progress stream to its end, because Docker aborts a pull when the client disconnects.
@@ -233,4 +239,14 @@ fn logged_in(docker: bollard::Docker, login: Option<Login>) -> bollard::Docker {
         }
         request
     })
+}
+
+/// Adds why the host's own login could not be had, which is then the likely cause.
+fn explained(mut error: RuntimeError, problem: Option<String>) -> RuntimeError {
+    if let (RuntimeError::Refused { cause, .. } | RuntimeError::Pull { cause, .. }, Some(problem)) =
+        (&mut error, problem)
+    {
+        *cause = format!("{cause} (on this node, {problem})");
+    }
+    error
 }

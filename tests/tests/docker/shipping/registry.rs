@@ -48,13 +48,22 @@ fn only_a_pull_by_name_replaces_an_upload_and_no_local_build_replaces_the_regist
     team.write("compose.yaml", &format!("services:\n  web: {{{web}}}\n"));
     let build = |mark: &str| format!("printf 'FROM {IMAGE}\\nENV MARK={mark}\\n' | docker build -q -t {image} -");
     let running = || team.ok("ctl exec app/web -- sh -c 'echo $MARK'");
-    team.ok(&format!("{}; ctl apply", build("uploaded")));
+    let uploaded = team.ok(&build("uploaded"));
+    team.ok("ctl apply");
     team.ok(&format!(
         "{}; echo '{PASSWORD}' | docker login {REGISTRY} -u ci --password-stdin; docker push -q {image}",
         build("published")
     ));
-    assert!(team.says("ctl pull").contains("pull web"));
+    assert!(team.says("ctl pull").contains("add `web`"));
     team.refuses("ctl pull web", "ctl registry login");
+    team.refuses(
+        &format!(
+            "mkdir broken; cd broken; echo '{{\"credsStore\": \"cloud\"}}' >config.json; echo 'FROM {REGISTRY}/base' >Dockerfile
+             printf '#!/bin/sh\\necho token expired; exit 1\\n' >docker-credential-cloud; chmod +x docker-credential-cloud
+             echo 'services: {{web: {{build: .}}}}' >compose.yaml; DOCKER_CONFIG=. PATH=$PWD:$PATH ctl build"
+        ),
+        "token expired",
+    );
 
     // On a terminal, the password is typed after its prompt, and is not shown.
     let typed = team.ok(&format!(
@@ -62,7 +71,8 @@ fn only_a_pull_by_name_replaces_an_upload_and_no_local_build_replaces_the_regist
          script -qefc 'ctl registry login {REGISTRY} --username ci' screen"
     ));
     assert!(typed.contains("Password:") && !typed.contains(PASSWORD), "{typed}");
-    team.ok("ctl pull web; ctl apply");
+    // The laptop has the uploaded image under that name again.
+    team.ok(&format!("docker tag {uploaded} {image}; ctl pull web; ctl apply"));
     assert_eq!(running(), "published");
 
     let said = team.says(&format!("{}; ctl apply", build("forgotten")));
