@@ -8,6 +8,8 @@ use tests::docker::wire::free_port;
 
 const CHECK: &str =
     "    healthcheck: {test: [CMD, /shop, check], interval: 1s, timeout: 5s, retries: 5, start_interval: 200ms}\n";
+/// For the releases that only a deadline ends. On a busy machine, a container takes seconds to show its fault.
+const DEADLINE: &str = "    x-wherry: {update: {deadline: 20s}}\n";
 
 /// Two replicas of the greeter; `keys` are what the releases differ in.
 fn manifest(project: &str, port: u16, keys: &str) -> String {
@@ -28,7 +30,7 @@ fn refused(what: &str, bad: &str) -> Said {
     let (port, project) = (free_port(), format!("{what}-{}", dev.unique));
     let apply = |dev: &Dev, keys: &str| {
         let path = dev.write("web.yaml", &manifest(&project, port, keys));
-        dev.ctl(&["apply", "--timeout", "120s", "-f", &path])
+        dev.ctl(&["apply", "--timeout", "90s", "-f", &path])
     };
     apply(&dev, &format!("    command: [hello]\n    environment: {{GREETING: good}}\n{CHECK}")).expect(0);
     let before = dev.containers(&project);
@@ -63,7 +65,7 @@ fn a_release_that_crashes_is_taken_back() {
 fn a_release_whose_check_fails_is_taken_back() {
     let check = "    healthcheck: {test: [CMD-SHELL, 'echo no database; exit 1'], interval: 300ms, timeout: 5s, \
                  retries: 2, start_interval: 300ms}\n";
-    let said = refused("sick", &format!("    command: [hello]\n    environment: {{GREETING: bad}}\n{check}"));
+    let said = refused("sick", &format!("    command: [hello]\n    environment: {{GREETING: bad}}\n{check}{DEADLINE}"));
     assert!(said.err.contains("no database"), "the check's words are told: {}", said.err);
 }
 
@@ -73,9 +75,7 @@ fn a_release_that_hangs_as_it_starts_is_taken_back() {
                  start_interval: 500ms}\n";
     let hangs =
         "    entrypoint: [/bin/sh, -c, 'echo waiting for the database; exec sleep 1000']\n    stop_grace_period: 1s\n";
-    // Only this release has a short deadline. On a busy machine it would pass before the others have shown their fault.
-    let deadline = "    x-wherry: {update: {deadline: 12s}}\n";
-    let said = refused("hang", &format!("{hangs}{check}{deadline}"));
+    let said = refused("hang", &format!("{hangs}{check}{DEADLINE}"));
     assert!(said.err.contains("not ready"), "the cause is told: {}", said.err);
     assert!(said.err.contains("waiting for the database"), "its last words are told: {}", said.err);
 }
@@ -85,6 +85,7 @@ fn a_release_that_hangs_as_it_starts_is_taken_back() {
 fn a_check_alone_that_fails_is_taken_back() {
     let check = "    healthcheck: {test: [CMD-SHELL, 'echo no such page; exit 1'], interval: 200ms, timeout: 5s, retries: 3, \
                  start_period: 3s, start_interval: 200ms}\n";
-    let said = refused("probe", &format!("    command: [hello]\n    environment: {{GREETING: good}}\n{check}"));
+    let said =
+        refused("probe", &format!("    command: [hello]\n    environment: {{GREETING: good}}\n{check}{DEADLINE}"));
     assert!(said.err.contains("no such page"), "the check's words are told: {}", said.err);
 }
