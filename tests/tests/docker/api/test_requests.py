@@ -103,6 +103,8 @@ class Requests(unittest.TestCase):
         codes = [a.refused.code for at in range(0, len(changes), 1_000) for a in make(iter(changes[at : at + 1_000]))]
         self.assertEqual((set(codes[:-1]), codes[-1]), ({0}, grpc.StatusCode.DATA_LOSS.value[0]))
         self.assertIn("created", apply_file("after"))
+        # The server closes a connection that has been idle as long as the flood may take.
+        self.api.connection.close()
         self.assertEqual(self.api.ok("ApplyProject", mine), first)
 
 
