@@ -54,6 +54,8 @@ pub fn fingerprint(
 fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<String> {
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
     features.insert(proto::node::FEATURE_FENCE.to_owned());
+    // The first hello comes before Docker's answer. Without this, images and paths would not be shipped meanwhile.
+    features.insert(proto::needs::Ability::Artifacts.feature().to_owned());
     features.extend([FEATURE_PREPARE, FEATURE_OVERLAY, FEATURE_VOLUMES].map(str::to_owned));
     features.extend(advertised.encrypt.then(|| FEATURE_ENCRYPT.to_owned()));
     features.extend(advertised.is_server_host.then(|| FEATURE_SERVER_HOST.to_owned()));
@@ -89,5 +91,6 @@ mod tests {
         let info = fingerprint(NodeId(1), None, &BTreeMap::new(), &Advertised::default());
         assert!(!info.hostname.is_empty() && info.cpu_millis >= 1_000 && info.memory_bytes > 1 << 20);
         assert_eq!(info.engine_version, "");
+        assert!(info.features.contains("artifacts"), "{:?}", info.features);
     }
 }
