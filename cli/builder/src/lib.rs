@@ -4,8 +4,10 @@
 //!
 //! # Flow
 //! One connection requests the build (`solve`). On a second, BuildKit calls back for files, secrets, logins and SSH agents
-//! (`session`). Only context files that the Dockerfile copies and that BuildKit has not cached are sent.
+//! (`session`). Only context files that the Dockerfile copies and that BuildKit has not cached are sent. `content` reads
+//! the result from an engine with the containerd image store.
 
+pub mod content;
 mod files;
 mod heredocs;
 pub mod ignore;

@@ -139,6 +139,10 @@ async fn serve(stream: UnixStream, files: FileService, spec: BuildSpec, auth: Re
 }
 
 async fn control(engine: &dyn BuildEngine) -> Result<ControlClient<Channel>, BuildError> {
+    Ok(ControlClient::new(channel(engine).await?).max_decoding_message_size(MESSAGE_MAX))
+}
+
+pub(super) async fn channel(engine: &dyn BuildEngine) -> Result<Channel, BuildError> {
     let stream = engine.connect(None).await.map_err(without_buildkit)?;
     let mut stream = Some(TokioIo::new(stream));
     // The URI is ignored, as the stream is already open. No reconnect: a build dies with its connection.
@@ -146,8 +150,7 @@ async fn control(engine: &dyn BuildEngine) -> Result<ControlClient<Channel>, Bui
         std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the engine closed the connection")))
     });
     let channel = Endpoint::from_static("http://engine.docker").connect_with_connector(connect).await;
-    let channel = channel.map_err(|e| BuildError::Broken(proto_model::chain::in_one_line(&e)))?;
-    Ok(ControlClient::new(channel).max_decoding_message_size(MESSAGE_MAX))
+    channel.map_err(|e| BuildError::Broken(proto_model::chain::in_one_line(&e)))
 }
 
 /// The files that the build may ask for.

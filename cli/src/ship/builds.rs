@@ -65,6 +65,11 @@ impl LocalEngine {
     }
 
     pub async fn save(&self, session: &Session, name: &str, id: &str) -> Result<SavedImage, Failure> {
+        if self.facts.has_containerd_store
+            && let Ok(stored) = builder::content::stored_image(&self.engine, id, &self.facts.arch).await
+        {
+            return Ok(stored);
+        }
         let saved = SavedImage::of(&self.engine, id, &upload::scratch_dir(session)).await;
         saved.map_err(|error| Failure::refused(format!("image `{name}`: {error}")).hint("nothing was applied"))
     }

@@ -24,7 +24,20 @@ pub const CONFIG_MAX_BYTES: u64 = 8 << 20;
 pub struct SavedImage {
     pub manifest: ImageManifest,
     /// By digest. The containerd store leaves out layers that it has only unpacked.
-    parts: BTreeMap<String, Part>,
+    parts: BTreeMap<String, Arc<dyn Blob>>,
+}
+
+/// A configuration or a layer as an engine has it, compressed or not.
+pub trait Blob: std::fmt::Debug + Send + Sync {
+    fn size(&self) -> u64;
+    /// Blocks, and so does the reader.
+    fn open(&self) -> io::Result<Box<dyn Read>>;
+
+    /// For a manifest or a configuration. Blocks.
+    fn bytes(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.open()?.take(CONFIG_MAX_BYTES).read_to_end(&mut bytes).map(|_| bytes)
+    }
 }
 
 /// A range of the archive.
@@ -81,14 +94,21 @@ impl SavedImage {
             }
         }
         let missing = |path: &str| io::Error::other(format!("`docker save` has left out its {path}"));
-        let small = |path: &str| {
-            let mut bytes = Vec::new();
-            by_path.get(path).ok_or_else(|| missing(path))?.clone().take(CONFIG_MAX_BYTES).read_to_end(&mut bytes)?;
-            io::Result::Ok(bytes)
-        };
-        let listed: Option<Vec<Listed>> = serde_json::from_slice(&small("manifest.json")?)?;
+        let blob = |path: &str| by_path.get(path).map(|part| Arc::new(part.clone()) as Arc<dyn Blob>);
+        let listed = blob("manifest.json").ok_or_else(|| missing("manifest.json"))?.bytes()?;
+        let listed: Option<Vec<Listed>> = serde_json::from_slice(&listed)?;
         let listed = listed.into_iter().flatten().next().ok_or_else(|| missing("manifest"))?;
-        let bytes = small(&listed.config)?;
+        let config = blob(&listed.config).ok_or_else(|| missing(&listed.config))?;
+        SavedImage::of_blobs(engine_id, config, listed.layers.iter().flatten().map(|path| blob(path)))
+    }
+
+    /// `layers` are in the order of the configuration's `diff_ids`. Blocks.
+    pub fn of_blobs(
+        engine_id: String,
+        config_blob: Arc<dyn Blob>,
+        layers: impl Iterator<Item = Option<Arc<dyn Blob>>>,
+    ) -> io::Result<SavedImage> {
+        let bytes = config_blob.bytes()?;
         let config: Config = serde_json::from_slice(&bytes)?;
         let created = config.created.and_then(|text| text.parse::<jiff::Timestamp>().ok());
         let manifest = ImageManifest {
@@ -98,15 +118,14 @@ impl SavedImage {
             engine_id,
             created_ms: created.and_then(|at| u64::try_from(at.as_millisecond()).ok()).unwrap_or(0),
         };
-        let paths =
-            manifest.layers.iter().zip(listed.layers.iter().flatten()).chain([(&manifest.config, &listed.config)]);
-        let parts = paths.filter_map(|(digest, path)| Some((digest.clone(), by_path.get(path)?.clone()))).collect();
+        let blobs = manifest.layers.iter().zip(layers).chain([(&manifest.config, Some(config_blob))]);
+        let parts = blobs.filter_map(|(digest, blob)| Some((digest.clone(), blob?))).collect();
         Ok(SavedImage { manifest, parts })
     }
 
-    /// The bytes that each layer takes in the archive.
+    /// The bytes that each layer takes as the engine has it.
     pub fn sizes(&self) -> impl Iterator<Item = (String, u64)> {
-        self.parts.iter().map(|(digest, part)| (digest.clone(), part.left))
+        self.parts.iter().map(|(digest, part)| (digest.clone(), part.size()))
     }
 
     pub fn has(&self, digest: &str) -> bool {
@@ -116,7 +135,7 @@ impl SavedImage {
     /// Writes a layer, or the configuration, in the form in which it travels. Blocks.
     pub fn write_layer(&self, digest: &str, out: &mut dyn Write) -> io::Result<()> {
         let part = self.parts.get(digest).ok_or_else(|| left_out(digest))?;
-        let mut stored = BufReader::with_capacity(128 * 1024, part.clone());
+        let mut stored = BufReader::with_capacity(128 * 1024, part.open()?);
         match stored.fill_buf()? {
             [0x1f, 0x8b, ..] => layer::compress(&mut flate2::bufread::MultiGzDecoder::new(stored), out),
             [0x28, 0xb5, 0x2f, 0xfd, ..] => layer::compress(&mut zstd::Decoder::with_buffer(stored)?, out),
@@ -128,10 +147,20 @@ impl SavedImage {
 /// The error for a layer that the engine runs but cannot export.
 pub fn left_out(digest: &str) -> io::Error {
     io::Error::other(format!(
-        "`docker save` has left out its layer {}, which the containerd image store does when it had that layer from \
-         another image; remove the images that share its base, then pull or build it again",
+        "Docker cannot export its layer {}, which the containerd image store has left out because it had that layer \
+         from another image; remove the images that share its base, then pull or build it again",
         layer::short(digest)
     ))
+}
+
+impl Blob for Part {
+    fn size(&self) -> u64 {
+        self.left
+    }
+
+    fn open(&self) -> io::Result<Box<dyn Read>> {
+        Ok(Box::new(self.clone()))
+    }
 }
 
 impl Read for Part {

@@ -39,7 +39,8 @@ fn an_app_is_shipped_updated_rolled_back_and_outlives_the_laptop_and_a_node() {
     let port = Way::Address((Cluster::address(0), 8000).into());
     let clients = team.cluster.switch.enter(|| Clients::resting(std::time::Duration::from_millis(25), &[port]));
     write_app(&team, "two");
-    let second = team.says("ctl apply");
+    // From the containerd store, single layers are read, and the image is saved nowhere.
+    let second = team.says("TMPDIR=/nonexistent ctl apply");
     assert!(second.lines().any(|line| line.starts_with("uploaded app-web: 1 of") && line.ends_with("KiB")), "{second}");
     clients.stop().assert_spotless();
     assert_eq!(page(&team), "two");
