@@ -3,6 +3,7 @@
 //! The peer is `docker push`, `docker pull` and `docker run` through Debian's registry. Each side has a server of that
 //! registry on its own loopback address, with one storage, so the peer's bytes cross no wire.
 
+use std::process::Command;
 use std::time::Instant;
 
 use anyhow::Context;
@@ -21,6 +22,12 @@ const APPLY: &str = "ctl apply >/dev/null & ctl=$!
     wait $ctl; echo $peak";
 
 pub fn run(report: &Report) -> anyhow::Result<()> {
+    // `make bench` forces one kind of engine on the other parts. This one is about the kinds.
+    if std::env::var_os("WHERRY_ENGINE").is_some() {
+        let status = Command::new(std::env::current_exe()?).arg("shipping").env_remove("WHERRY_ENGINE").status()?;
+        anyhow::ensure!(status.success(), "{status}");
+        return Ok(());
+    }
     for laptop in [EngineKind::Classic, EngineKind::Containerd] {
         report.part(&format!("shipping: from a laptop with the {laptop:?} store"));
         let team = Team::with_nodes(3, laptop);
@@ -39,21 +46,18 @@ fn one_line(report: &Report, team: &Team) -> anyhow::Result<f64> {
     team.write("Dockerfile", &format!("FROM {IMAGE}\nCOPY ballast /\nCOPY code /\nENTRYPOINT sleep 9000\n"));
     team.ok("head -c 100M /dev/urandom >ballast; echo first >code; ctl apply");
     let sent = || team.ok("ip -s -j link show wire | jq '.[0].stats64.tx.bytes'").parse::<f64>();
-    let (mut bytes, mut after_step, mut after_build, mut peak) = (Vec::new(), Vec::new(), Vec::new(), 0.0);
+    let (mut bytes, mut delays, mut peak) = (Vec::new(), Vec::new(), 0.0);
     for round in 0..ROUNDS {
         team.write("code", &round.to_string());
         let before = sent()?;
         peak = team.ok(APPLY).parse()?;
         bytes.push((sent()? - before) / 1e3);
-        let time = |field: &str, of: &str| format!("date +%s.%N -d \"$(docker inspect {of} | jq -r '.[0].{field}')\"");
-        let started = team.cluster.hosts[1].ok(&time("State.StartedAt", "$(docker ps -lq)")).parse::<f64>()?;
-        after_step.push(started - team.ok(&time("Created", "app-web")).parse::<f64>()?);
-        // A build ends by naming its image; the containerd store then still unpacks it.
-        after_build.push(started - team.ok(&time("Metadata.LastTagTime", "app-web")).parse::<f64>()?);
+        let built = team.ok("date +%s.%N -d \"$(docker inspect -f '{{.Created}}' app-web)\"").parse::<f64>()?;
+        let started = "date +%s.%N -d \"$(docker inspect -f '{{.State.StartedAt}}' $(docker ps -lq))\"";
+        delays.push(team.cluster.hosts[1].ok(started).parse::<f64>()? - built);
     }
     report.alone("all that the laptop sends for a changed line in an image of 100 MiB", &Values::of(bytes), "KB");
-    report.alone("from the build's last step until the new container has started", &Values::of(after_step), "s");
-    report.alone("the same from when the build has named its image", &Values::of(after_build), "s");
+    report.alone("from the build's last step until the new container has started", &Values::of(delays), "s");
     Ok(peak)
 }
 
