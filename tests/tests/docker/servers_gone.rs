@@ -74,7 +74,7 @@ impl World {
     async fn new() -> World {
         let lab = Lab::of(ALL.len()).await;
         let engines = std::thread::scope(|scope| {
-            let start = |at| PrivateEngine::start(Options { data_mb: 384, ..Engines::ClassicStore.kind(at).into() });
+            let start = |at| PrivateEngine::start(Options { data_mb: 384, ..Engines::Mixed.kind(at).into() });
             [0, 1].map(|at| scope.spawn(move || start(at))).map(|started| started.join().expect("an engine starts"))
         });
         let mut nodes = Vec::new();

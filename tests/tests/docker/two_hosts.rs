@@ -130,7 +130,7 @@ fn nodes(first: &Host) -> Vec<Value> {
 fn three_lines_from_the_tarball_and_the_next_version_touches_no_container() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let tarball = tarball(dir.path()).display().to_string();
-    let [first, second] = [0, 1].map(|at| Host::new(Engines::ClassicStore.kind(at)));
+    let [first, second] = [0, 1].map(|at| Host::new(Engines::Mixed.kind(at)));
     join([&first, &second], ["10.88.77.11", "10.88.77.12"]);
 
     // The three lines.

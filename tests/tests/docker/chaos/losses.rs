@@ -169,7 +169,7 @@ fn the_key_and_the_authority(cluster: &Cluster) {
 
 /// The three hosts stay as nodes, and are told where the servers are now.
 fn all_servers_to_new_hosts(mut cluster: Cluster) {
-    (0..3).for_each(|at| cluster.plug(Host::bare(Engines::ClassicStore.kind(at))));
+    (0..3).for_each(|at| cluster.plug(Host::bare(Engines::Mixed.kind(at))));
     let (old, new) = (&cluster.hosts[..3], &cluster.hosts[3]);
     old[0].net.sh(&format!("install -D -m 600 {} {}", old[0].path("keys/seal.key"), new.path("keys/seal.key")));
     ctl(&old[0], &format!("server backup {}", new.path("backup"))).expect(0);
@@ -191,7 +191,7 @@ fn all_servers_to_new_hosts(mut cluster: Cluster) {
 
 /// Forcing an adoption replaces the silent node's web servers, so this has a cluster of its own.
 fn the_key_and_a_node_and_then_the_backup() {
-    let cluster = three_servers(Engines::ClassicStore);
+    let cluster = three_servers(Engines::Mixed);
     let host = &cluster.hosts[0];
     host.apply(&blog());
     host.apply(&project("shop", &[web("web", 8080, 3)]));
@@ -253,7 +253,7 @@ fn back_up(host: &Host) {
 
 #[test]
 fn the_cluster_comes_back_with_its_containers_untouched() {
-    let cluster = three_servers(Engines::ClassicStore);
+    let cluster = three_servers(Engines::Mixed);
     let first = &cluster.hosts[0];
     first.apply(&shop(2, 1));
     back_up(first);

@@ -24,7 +24,7 @@ pub struct World {
 
 impl World {
     pub async fn new() -> World {
-        let engines = ALL.map(|at| std::thread::spawn(move || PrivateEngine::start(Engines::ClassicStore.kind(at))));
+        let engines = ALL.map(|at| std::thread::spawn(move || PrivateEngine::start(Engines::Mixed.kind(at))));
         let mut lab = Lab::on_disks(ALL.len()).await;
         // A line of the audit for each of a million writes would fill the disk.
         ALL.iter().for_each(|at| {

@@ -9,7 +9,7 @@ use crate::hosts::setup::eventually;
 
 #[test]
 fn a_service_runs_where_its_data_is() {
-    let cluster = hosts(3, Engines::ClassicStore);
+    let cluster = hosts(3, Engines::Mixed);
     a_volume_that_exists_decides(&cluster);
     the_user_chooses_between_copies(&cluster);
     services_that_share_data_are_together(&cluster);

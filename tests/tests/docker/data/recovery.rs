@@ -7,7 +7,7 @@ use super::setup::{database, hosts, put_row, row, until_says};
 
 #[test]
 fn a_stopped_service_that_no_backup_knows_finds_its_data() {
-    let cluster = hosts(2, Engines::ClassicStore);
+    let cluster = hosts(2, Engines::Mixed);
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     first.ok("ctl server backup backup; ctl node drain pi");
     for name in ["unknown", "moved"] {

@@ -57,12 +57,12 @@ fn without_loss(cluster: &mut Cluster, act: impl FnOnce(&mut Host)) -> f64 {
 /// Id, name and restart policy of each container of Compose that runs.
 fn under_compose(host: &Host) -> String {
     host.ok("docker ps -q -f label=com.docker.compose.config-hash |
-        xargs -r docker inspect -f '{{.Id}} {{.Name}} {{.HostConfig.RestartPolicy.Name}}' | sort")
+        xargs -r docker inspect -f '{{.Id}} {{.Name}} {{or .HostConfig.RestartPolicy.Name \"no\"}}' | sort")
 }
 
 #[test]
 fn a_project_moves_in_from_compose_and_back_with_every_row() {
-    let mut cluster = hosts(3, Engines::ClassicStore);
+    let mut cluster = hosts(3, Engines::Mixed);
     for host in [&cluster.hosts[0], &cluster.hosts[COMPOSE]] {
         host.engine.resize(1536);
         host.engine.load_image(POSTGRES);

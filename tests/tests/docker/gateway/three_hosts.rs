@@ -32,7 +32,7 @@ fn shop(release: u64) -> String {
 
 #[test]
 fn https_on_every_node_without_a_lost_request() {
-    let cluster = three_servers(Engines::ClassicStore);
+    let cluster = three_servers(Engines::Mixed);
     let mut lab = Lab { pebble: Pebble::start(&cluster), cluster };
     lab.first_route();
     lab.other_project();

@@ -11,7 +11,7 @@ use crate::hosts::setup::{ctl, eventually, join, running, three_servers, until_w
 
 #[test]
 fn a_host_is_replaced_under_load_without_a_lost_request() {
-    let (cluster, rounds) = (three_servers(Engines::ClassicStore), amount("WHERRY_REPLACEMENTS", 1) as usize);
+    let (cluster, rounds) = (three_servers(Engines::Mixed), amount("WHERRY_REPLACEMENTS", 1) as usize);
     let ports = 8001..if rounds > 1 { 8007 } else { 8003 };
     let services: Vec<String> =
         ports.clone().map(|port| web(&format!("w{port}"), port, 1 + u32::from(port % 2))).collect();

@@ -11,7 +11,7 @@ use crate::hosts::setup::{ctl, cut_until_replaced, eventually, leader, running, 
 
 #[test]
 fn after_a_silence_the_same_containers_run_as_before() {
-    let cluster = three_servers(Engines::ClassicStore);
+    let cluster = three_servers(Engines::Mixed);
     cluster.hosts[0].apply(&project("p", &[web("web", 8001, 3)]));
     let all = || cluster.hosts.iter().map(running).collect::<Vec<_>>();
     let before = all();

@@ -100,7 +100,7 @@ fn three_hosts_are_one_network_under_the_rules_of_every_docker() {
 
 #[test]
 fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
-    let cluster = Cluster::of(2, Engines::ClassicStore);
+    let cluster = Cluster::of(2, Engines::Mixed);
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     first.apply(&project("p", &[on("pi", "client", ""), on("pi-2", "web", "")]));
     let (client, web) = (first.task("p-client-1"), serving(second, "p-web-1"));
@@ -155,7 +155,7 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
 
 #[test]
 fn an_update_waits_for_a_node_that_still_sends_to_the_old_task() {
-    let cluster = Cluster::of(2, Engines::ClassicStore);
+    let cluster = Cluster::of(2, Engines::Mixed);
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     let deploy = "deploy: {placement: {constraints: [node.hostname == pi]}, update_config: {monitor: 100ms}}";
     let release = |n: u32| {

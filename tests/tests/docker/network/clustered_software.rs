@@ -38,13 +38,14 @@ fn clients_reconnect_and_no_acknowledged_write_is_lost() {
 }
 
 fn lose_a_host(stack: &str, image: &str, members: u64) {
+    // Unoptimised programs take minutes to ship this image. So it has one id on all hosts, and ctl has no engine.
     let cluster = Cluster::of(3, Engines::ClassicStore);
     for host in &cluster.hosts {
         host.engine.resize(2048);
         host.engine.load_image(image);
     }
     let manifest = format!("{}/stacks/{stack}.yaml", env!("CARGO_MANIFEST_DIR"));
-    cluster.hosts[0].ctl(&["apply", "--no-wait", "-p", "p", "-f", &manifest]).expect(0);
+    cluster.hosts[0].ok(&format!("DOCKER_HOST=unix:///nonexistent ctl apply --no-wait -p p -f '{manifest}'"));
     let before = until_status(&cluster, "all members are found", |now| now.members == members && now.written >= 5);
 
     cluster.disconnect(LEADER);

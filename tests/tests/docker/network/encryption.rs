@@ -49,7 +49,7 @@ fn rotate_key(of: &Host, hosts: &[Host]) {
 
 #[test]
 fn a_node_that_asks_for_encryption_sends_and_gets_nothing_in_the_clear() {
-    let cluster = Cluster::wired(3, Engines::ClassicStore);
+    let cluster = Cluster::wired(3, Engines::Mixed);
     let (hosts, switch) = (&cluster.hosts, &cluster.switch);
     switch.sh(
         "nft 'table bridge tap { counter clear {}; counter others {}; chain c { type filter hook prerouting priority 0;

@@ -15,7 +15,7 @@ type Check<'a> = (&'a str, &'a Netns, (IpAddr, u16), Vec<IpAddr>);
 
 #[test]
 fn thirty_six_checks_hold_over_tcp_and_udp() {
-    let cluster = Cluster::of(2, Engines::ClassicStore);
+    let cluster = Cluster::of(2, Engines::Mixed);
     let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
     let world = outside(first);
     let services = [

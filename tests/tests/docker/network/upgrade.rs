@@ -47,7 +47,7 @@ fn manifest() -> String {
 
 #[test]
 fn hosts_are_upgraded_one_by_one_under_load() {
-    let mut cluster = Cluster::wired(3, Engines::ClassicStore);
+    let mut cluster = Cluster::wired(3, Engines::Mixed);
     let today = cluster.hosts[0].program.clone();
     let earlier = std::env::var_os("WHERRY_OLD_PROGRAM").map(PathBuf::from).unwrap_or_else(|| {
         let copy = cluster.hosts[0].engine.beside().join("wherry");

@@ -41,7 +41,7 @@ fn an_operator_reaches_into_tasks_on_another_host() {
 
 #[test]
 fn an_operator_runs_stops_and_observes_services_on_another_host() {
-    let laptop = Laptop::beside_two_hosts(Engines::ClassicStore);
+    let laptop = Laptop::beside_two_hosts(Engines::Mixed);
     laptop.write("password", "sesame");
     let keys = "volumes: ['data:/data', /scratch] | secrets: [password] | environment: {A: unseen} | mem_limit: 64m";
     laptop.apply(&[
