@@ -56,7 +56,7 @@ pub fn decide(kind: Kind, situation: &Situation<'_>) -> Decision {
     match (answer, remembered, deployed, volume) {
         // A pipeline repeats its flags with every apply.
         (Some(mode), .., Some(volume)) if mode.is_volume() => as_it_is(volume),
-        (Some(DirectoryMode::Host), ..) if is_on_node && has_moved && has_content => {
+        (None | Some(DirectoryMode::Host), ..) if is_on_node && has_moved && has_content => {
             Decision::Becomes(DirectoryMode::Host)
         }
         (Some(mode), Some(known), ..) if mode == known.mode && mode != DirectoryMode::Fill => {

@@ -51,7 +51,10 @@ pub fn host_path<'a>(
             None if Path::new(old) == path.absolute => Ok(Some(old)),
             _ => Err(Failure::refused(format!("{old} may have the data of {key}; nothing was applied"))
                 .hint(format!("to go on with that data, add {}", flag("host")))
-                .hint(format!("to go on without it, add {}; the data is kept", leave(old)))),
+                .hint(format!(
+                    "to go on without it, or if you have moved it yourself, add {}; nothing is deleted",
+                    leave(old)
+                ))),
         };
     };
     // After a rollback or a deletion, only the user knows which of the two is newer.

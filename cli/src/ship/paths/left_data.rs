@@ -86,7 +86,8 @@ impl Change<'_> {
             _ => Some(known.volume(key)),
         });
         let used = places.filter(|name| self.cluster.volumes.contains(name) && self.cluster.is_mounted(name));
-        used.map(|name| (name, format!("leave out --directory for {}", path.key))).collect()
+        let how = format!("leave out --directory for {}, and put it there with `ctl cp` if it is new", path.key);
+        used.map(|name| (name, how.clone())).collect()
     }
 
     /// Data that is no longer mounted, if this path gets new data and may be meant in its place.
@@ -103,7 +104,7 @@ impl Change<'_> {
         if self.cluster.release.is_none() {
             let is_new = !matches!(self.mapping.decision, Decision::Keep(_));
             let left = self.cluster.volumes.iter().filter(|name| is_new && self.is_of_a_path(name) && !stays(name));
-            return left.map(|name| (name.clone(), "write its path as it was before".to_owned())).collect();
+            return left.map(|name| (name.clone(), "mount it by the path that it had".to_owned())).collect();
         }
         let mut places = ours.iter().filter_map(|(service, target)| place(covering(self.rewritten, service, target)?));
         if places.any(|name| self.cluster.is_mounted(name)) {
@@ -126,6 +127,9 @@ impl Change<'_> {
             (true, true) if self.mapping.mode() == Some(DirectoryMode::Host) => "move it back".to_owned(),
             (true, true) => format!("use --directory {}=host", shell_word(key)),
             (true, false) => keep_the_volume(key),
+            _ if !self.loaded.spec.services.contains_key(service) => {
+                format!("mount {path} at {}, as {service} did", old.target)
+            }
             (false, _) => format!("let {service} mount {path} at {}", old.target),
         };
         Some((name.to_owned(), how))

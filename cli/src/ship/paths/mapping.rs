@@ -64,7 +64,9 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
             volume: volume.as_ref(),
             inside: above.as_ref().map(|(_, mode, _)| *mode),
             is_inside_new: above.as_ref().is_some_and(|(key, mode, _)| mode.is_volume() && is_new(key)),
-            has_moved: host_path.is_some_and(|old| shipment.args.leaves(old) || was_here && !Path::new(old).exists()),
+            has_moved: host_path.is_some_and(|old| {
+                shipment.args.leaves(old) || was_here && matches!(Path::new(old).try_exists(), Ok(false))
+            }),
             is_on_node: cluster.here().is_some(),
             is_written: path.is_written,
         };

@@ -61,6 +61,10 @@ fn a_directory_on_the_node_itself_stays_where_it_is() {
     assert_eq!(node.ok("cat db/table"), "rows\nmore");
     assert_eq!(team.host_of("db"), Some(0));
 
+    // A project that has moved on its node does not go on with a path that is gone.
+    node.refuses("mkdir moved; cp compose.yaml moved; mv db moved; cd moved; ctl apply", "if you have moved it");
+    node.ok("mv moved/db .");
+
     // Another checkout, on the laptop, goes on with it. After a deletion, ctl cannot be sure that it is meant.
     let rows = || team.ok("ctl exec app/db -- busybox cat /db/table");
     let (checkout, table) = (node.engine.beside().display().to_string(), "rows\nmore");
@@ -103,7 +107,7 @@ fn no_edit_of_the_mounts_takes_a_service_away_from_its_data() {
     for (services, flags, hint) in [
         (&[app, ("proxy", "")][..], "", "let app mount ./data/uploads at /data/uploads"),
         (&[("app", "./data/part:/data"), proxy], "", "let app mount ./data at /data"),
-        (&[("renamed", "./other:/data"), proxy], "--prune", "let app mount ./data at /data"),
+        (&[("renamed", "./other:/data"), proxy], "--prune", "mount ./data at /data, as app did"),
         (&[app, proxy, ("new", "./data/part:/x")], "--directory ./data/part=empty", "leave out --directory"),
         (&[app, proxy], "--directory ./data=send", "use --directory ./data=empty"),
     ] {
