@@ -6,7 +6,7 @@ use std::net::{IpAddr, UdpSocket};
 use proto::artifact::{ArtifactOrigin, Manifest};
 use proto::id::{ProjectName, ServiceName};
 use proto::needs::{Ability, Grants, NodePolicy};
-use proto::spec::{ContainerSpec, MountSource, ProjectSpec};
+use proto::spec::{ContainerSpec, Mount, MountSource, ProjectSpec};
 use proto::v1;
 
 use crate::client::Client;
@@ -78,12 +78,9 @@ impl Deployment {
     }
 
     /// Whether the present release mounts this volume or host path.
-    pub fn is_mounted(&self, place: &str) -> bool {
+    pub fn is_mounted(&self, name: &str) -> bool {
         let services = self.release.iter().flat_map(|release| release.services.values());
-        services.flat_map(|service| &service.container.mounts).any(|mount| match &mount.source {
-            MountSource::Volume { name, .. } => name == place,
-            _ => mount.host_path() == Some(place),
-        })
+        services.flat_map(|service| &service.container.mounts).any(|mount| place(mount) == Some(name))
     }
 
     pub fn artifact(&self, id: &str) -> Option<&Manifest> {
@@ -128,6 +125,14 @@ impl From<v1::DeploymentNode> for DeploymentNode {
             features: node.features.into_iter().collect(),
             is_up: node.up,
         }
+    }
+}
+
+/// A mount's volume or host path, as `Deployment::volumes` names it.
+pub fn place(mount: &Mount) -> Option<&str> {
+    match &mount.source {
+        MountSource::Volume { name, .. } => Some(name),
+        _ => mount.host_path(),
     }
 }
 

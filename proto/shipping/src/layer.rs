@@ -19,7 +19,7 @@ const LOOK_EVERY_BYTES: u64 = 8 << 20;
 #[expect(missing_debug_implementations, reason = "ring's context has none")]
 pub struct Hashing<W> {
     inner: W,
-    /// On processors without SHA instructions, ring is much faster than the crate sha2.
+    /// Unlike the crate sha2, ring has vector code for processors without SHA instructions.
     hash: Context,
     bytes: u64,
 }

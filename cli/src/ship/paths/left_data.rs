@@ -18,7 +18,7 @@ use super::mapping::Mapping;
 use crate::exit::Failure;
 use crate::output::shell_word;
 use crate::ship::Shipment;
-use crate::ship::cluster::Deployment;
+use crate::ship::cluster::{Deployment, place};
 
 /// A volume or host path with data, and what the user can do to go on with it.
 type Left = (String, String);
@@ -186,13 +186,6 @@ fn covering<'a>(spec: &'a ProjectSpec, service: &ServiceName, target: &str) -> O
 
 fn is_same(one: &str, other: &str) -> bool {
     Path::new(one) == Path::new(other)
-}
-
-fn place(mount: &Mount) -> Option<&str> {
-    match &mount.source {
-        MountSource::Volume { name, .. } => Some(name),
-        _ => mount.host_path(),
-    }
 }
 
 /// What a mount shows at `target`: a host path, or a volume's name followed by a path within it.

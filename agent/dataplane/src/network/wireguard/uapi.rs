@@ -7,6 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
+use proto::digest::hex;
 use proto::overlay::WireguardKey;
 
 use super::config::{Change, DeviceState, KEEPALIVE_SECONDS};
@@ -66,10 +67,6 @@ fn exchange(dir: &Path, request: &str) -> io::Result<Vec<String>> {
         Some(errno) => Err(io::Error::from_raw_os_error(errno.saturating_abs())),
         None => Err(io::ErrorKind::UnexpectedEof.into()),
     }
-}
-
-fn hex(key: &[u8; 32]) -> String {
-    key.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn from_hex(text: &str) -> Option<[u8; 32]> {
