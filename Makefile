@@ -1,6 +1,6 @@
 # One way to run things, the same for a person and for CI.
 .DEFAULT_GOAL := help
-.PHONY: help quickstart demo stacks hosts chaos known-bugs images dist test check lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
+.PHONY: help quickstart demo stacks hosts chaos known-bugs images dist clients test check lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -14,8 +14,11 @@ demo: ## three hosts on this machine run the shop, and one is cut off; needs roo
 images: ## build the images of the examples
 	@examples/build-images
 
-dist: ## one static program with units, installer and checksum, in dist/
+dist: ## one static program as a tarball and a Debian package, in dist/; TARGETS="x86_64 aarch64"
 	@packaging/dist
+
+clients: ## check that ctl compiles for macOS and Windows
+	@packaging/clients
 
 test: ## every test, with what they need set up first; skipping fails; needs root
 	@packaging/test

@@ -55,6 +55,24 @@ need_rust() {
     die "there is no Rust toolchain" "install one from https://rustup.rs and run this again"
 }
 
+# has_standard_library TARGET: whether the Rust toolchain can compile for that target.
+has_standard_library() {
+  local dir
+  dir=$(as_builder rustc --print target-libdir --target "$1" 2>/dev/null) && compgen -G "$dir/libstd-*.rlib" >/dev/null
+}
+
+# conda_environment DIR PACKAGE...: installs these packages of conda-forge into DIR, unless they are there. Needs micromamba.
+conda_environment() {
+  local dir=$1
+  shift
+  [[ $(cat "$dir/installed" 2>/dev/null) != "$*" ]] || return 0
+  say "installing $* into $dir"
+  rm -rf "$dir"
+  micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" >&2 ||
+    die "micromamba could not install $*" "see its message above, then run this again"
+  echo "$*" >"$dir/installed"
+}
+
 # The Debian packages this machine lacks, one per line.
 missing_packages() {
   have cc || printf '%s\n' gcc

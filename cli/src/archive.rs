@@ -3,12 +3,14 @@
 //! An archive from a container is not trusted. It is unpacked in a private directory and moved into place only when it is
 //! complete. Links are copied as links and never written through; set-user-ID bits are dropped.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use shipping::platform::attributes;
 use tar::{Archive, Builder, Header};
+
+use crate::platform::files;
 
 /// A directory beside the destination, removed when dropped.
 #[derive(Debug)]
@@ -42,10 +44,11 @@ pub fn pack(source: &Path, name: &Path, keep_owners: bool, out: impl Write) -> i
 fn append(tar: &mut Builder<impl Write>, path: &Path, name: &Path, keep_owners: bool) -> io::Result<()> {
     let (metadata, mut header) = (fs::symlink_metadata(path)?, Header::new_gnu());
     header.set_metadata(&metadata);
+    let mode = attributes(&metadata).mode;
+    header.set_mode(if keep_owners { mode } else { mode & 0o1777 });
     if !keep_owners {
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mode(metadata.permissions().mode() & 0o1777);
     }
     if metadata.is_symlink() {
         return tar.append_link(&mut header, name, fs::read_link(path)?);
@@ -67,7 +70,7 @@ impl Staging {
     pub fn near(target: &Path) -> io::Result<Staging> {
         let parent = target.parent().filter(|_| target.is_symlink() || !target.is_dir()).unwrap_or(target);
         let path = parent.join(format!(".ctl-cp-{:08x}", getrandom::u32().unwrap_or_else(|_| std::process::id())));
-        fs::DirBuilder::new().mode(0o700).create(&path).map_err(at(parent))?;
+        files::private_directory().create(&path).map_err(at(parent))?;
         Ok(Staging(path))
     }
 
@@ -75,7 +78,7 @@ impl Staging {
     pub fn unpack(&self, tar: impl Read, keep_owners: bool) -> io::Result<PathBuf> {
         let mut archive = Archive::new(tar);
         archive.set_preserve_ownerships(keep_owners);
-        archive.unpack(&self.0).map_err(|error| {
+        files::unpack(&mut archive, &self.0).map_err(|error| {
             // The outer messages name only paths in the staging directory.
             let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| cause.source());
             io::Error::new(error.kind(), causes.last().map(ToString::to_string).unwrap_or_default())
@@ -93,7 +96,7 @@ impl Drop for Staging {
         // Only root can empty a read-only directory.
         let mut left = vec![self.0.clone()];
         while let Some(dir) = left.pop() {
-            let _ = fs::set_permissions(&dir, Permissions::from_mode(0o700));
+            let _ = files::make_writable(&dir);
             let entries = fs::read_dir(dir).into_iter().flatten().flatten();
             left.extend(entries.filter(|e| e.file_type().is_ok_and(|kind| kind.is_dir())).map(|e| e.path()));
         }
@@ -111,7 +114,7 @@ pub fn merge(from: &Path, to: &Path) -> io::Result<()> {
         return fs::rename(from, to).map_err(at(to));
     }
     // Moving a directory, or something out of it, needs the right to write to it.
-    fs::set_permissions(from, Permissions::from_mode(0o700))?;
+    files::make_writable(from)?;
     if !old.is_some_and(|old| old.is_dir()) {
         return fs::rename(from, to).and_then(|()| fs::set_permissions(to, new.permissions())).map_err(at(to));
     }

@@ -3,9 +3,8 @@
 //! A certificate past half its lifetime is renewed on use, also during long commands. Never prints. Called by
 //! `session`, `client` and `command/context`.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,6 +15,7 @@ use proto::peer::{
 
 use crate::exit::{Exit, Failure};
 use crate::paths::Places;
+use crate::platform::files;
 use crate::time::now_ms;
 
 /// The file that names the context in use.
@@ -193,8 +193,8 @@ impl Contexts {
         // A unique temporary file, because several ctl processes may write at once. The last rename wins.
         let beside =
             path.with_extension(format!("{:08x}.new", getrandom::u32().unwrap_or_else(|_| std::process::id())));
-        let written = DirBuilder::new().recursive(true).mode(0o700).create(parent).and_then(|()| {
-            let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&beside)?;
+        let written = files::private_directory().recursive(true).create(parent).and_then(|()| {
+            let mut file = files::private_file().create(true).truncate(true).open(&beside)?;
             file.write_all(bytes)?;
             file.sync_all()?;
             fs::rename(&beside, path)

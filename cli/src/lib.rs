@@ -23,6 +23,8 @@ pub mod manifest_loader;
 pub mod name;
 pub mod output;
 pub mod paths;
+mod platform;
+#[cfg(target_os = "linux")]
 pub mod process;
 pub mod session;
 pub mod ship;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::args::Target;
 use crate::exit::{Exit, Failure};
+use crate::platform::environment;
 
 /// The socket of the server a package installs.
 pub const SYSTEM_SOCKET: &str = "/run/wherry/api.sock";
@@ -18,16 +19,17 @@ pub struct Places {
     /// `$XDG_STATE_HOME/wherry` or `~/.local/state/wherry`.
     pub state: PathBuf,
     pub system_socket: PathBuf,
-    /// `$XDG_CONFIG_HOME/wherry` or `~/.config/wherry`. Holds the contexts and their keys.
+    /// `$XDG_CONFIG_HOME/wherry` or `~/.config/wherry`; on Windows `%LOCALAPPDATA%\wherry`.
+    /// Holds the contexts and their keys.
     pub config: PathBuf,
 }
 
 impl Places {
     pub fn of_process() -> Places {
         let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let home = || absolute("HOME").unwrap_or_else(|| PathBuf::from("/root"));
-        let state = absolute("XDG_STATE_HOME").unwrap_or_else(|| home().join(".local/state"));
-        let config = absolute("XDG_CONFIG_HOME").unwrap_or_else(|| home().join(".config"));
+        let (state, config) = environment::base_directories();
+        let state = absolute("XDG_STATE_HOME").unwrap_or(state);
+        let config = absolute("XDG_CONFIG_HOME").unwrap_or(config);
         Places {
             state: state.join("wherry"),
             system_socket: PathBuf::from(SYSTEM_SOCKET),
@@ -87,8 +89,8 @@ pub fn check_name(name: &str) -> Result<(), Failure> {
 
 /// Whether a server listens on the socket. "Permission denied" counts as yes, so that the user sees that error.
 pub fn alive(path: &Path) -> bool {
-    match std::os::unix::net::UnixStream::connect(path) {
-        Ok(_) => true,
+    match environment::probe_server(path) {
+        Ok(()) => true,
         Err(e) => e.kind() == std::io::ErrorKind::PermissionDenied,
     }
 }
@@ -102,12 +104,17 @@ fn no_such(name: &str, others: &[String]) -> Failure {
 }
 
 fn nothing_runs(stopped: &[String]) -> Failure {
+    if !cfg!(target_os = "linux") {
+        return Failure::new(Exit::Unreachable, "no cluster is chosen")
+            .hint("add one with `ctl context add NAME --server HOST --token-file FILE`")
+            .hint("or choose one with `ctl context use NAME`");
+    }
     let failure = Failure::new(Exit::Unreachable, "no server runs on this machine");
     let failure = match stopped {
         [one] if one != DEFAULT_DEV => failure.hint(format!("start your dev cluster with `ctl dev --name {one}`")),
         _ => failure.hint("start one with `ctl dev`"),
     };
-    if rustix::process::geteuid().is_root() {
+    if environment::is_root() {
         return failure;
     }
     failure.hint("if root started the cluster, use `sudo ctl`")

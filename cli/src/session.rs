@@ -14,6 +14,7 @@ use crate::context::Contexts;
 use crate::exit::Failure;
 use crate::output::Terminal;
 use crate::paths::{self, Places};
+use crate::platform::environment;
 
 #[derive(Debug)]
 pub struct Session {
@@ -31,8 +32,8 @@ impl Session {
     pub fn of_process(target: Target) -> Result<Session, Failure> {
         let dir = std::env::current_dir()
             .map_err(|e| Failure::refused(format!("the working directory cannot be read: {e}")))?;
-        let env =
-            std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect();
+        let mut env = environment::missing_variables(&dir);
+        env.extend(std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))));
         Ok(Session { terminal: Terminal::of_process(), target, places: Places::of_process(), dir, env })
     }
 

@@ -7,6 +7,7 @@ pub mod hello;
 pub mod host_routes;
 pub mod journal;
 pub mod log_lines;
+#[cfg(target_os = "linux")]
 pub mod open_files;
 pub mod peer;
 mod previous_logs;

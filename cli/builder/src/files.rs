@@ -5,10 +5,10 @@
 
 use super::ignore::Ignore;
 use bollard_buildkit_proto::fsutil::types::Stat;
+use shipping::platform::{attributes, with_slashes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 /// Bits of Go's `os.FileMode`, which BuildKit uses.
@@ -190,7 +190,7 @@ impl Walk<'_> {
         if metadata.is_symlink() {
             let target = fs::read_link(self.tree.on_disk(&stat.path));
             let target = target.map_err(|cause| self.tree.unreadable(&stat.path, cause))?;
-            return self.tell(Stat { linkname: target.to_string_lossy().into_owned(), ..stat });
+            return self.tell(Stat { linkname: with_slashes(&target), ..stat });
         }
         if metadata.is_file() {
             return self.file(stat, &metadata);
@@ -199,8 +199,7 @@ impl Walk<'_> {
     }
 
     fn file(&mut self, stat: Stat, metadata: &Metadata) -> Result<(), BuildFilesError> {
-        if metadata.nlink() > 1 {
-            let identity = (metadata.dev(), metadata.ino());
+        if let Some(identity) = attributes(metadata).hard_link {
             if let Some(first) = self.linked.get(&identity) {
                 return self.tell(Stat { linkname: first.clone(), ..stat });
             }
@@ -224,7 +223,7 @@ impl Walk<'_> {
 }
 
 fn mode(metadata: &Metadata) -> u32 {
-    let mode = metadata.mode();
+    let mode = attributes(metadata).mode;
     let bit = |of: u32, means: u32| if mode & of == 0 { 0 } else { means };
     let kind = match metadata.file_type() {
         kind if kind.is_dir() => DIRECTORY,
@@ -236,7 +235,8 @@ fn mode(metadata: &Metadata) -> u32 {
 
 /// In nanoseconds.
 fn modified(metadata: &Metadata) -> i64 {
-    metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec())
+    let attributes = attributes(metadata);
+    attributes.mtime.saturating_mul(1_000_000_000).saturating_add(attributes.mtime_nanos)
 }
 
 #[cfg(test)]

@@ -18,9 +18,9 @@ mod solve;
 use proto_model::build::{BuildContext, BuildSpec, Dockerfile};
 use proto_model::login::Login;
 use shipping::engine::{BuildSession, Engine, EngineError};
+use shipping::platform::LocalStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::net::UnixStream;
 
 /// An engine that builds.
 #[tonic::async_trait]
@@ -28,7 +28,7 @@ pub trait BuildEngine: Send + Sync {
     /// Such as `28.5.2`.
     async fn version(&self) -> Result<String, EngineError>;
     /// See `Engine::buildkit`.
-    async fn connect(&self, session: Option<&BuildSession>) -> Result<UnixStream, EngineError>;
+    async fn connect(&self, session: Option<&BuildSession>) -> Result<LocalStream, EngineError>;
 }
 
 #[tonic::async_trait]
@@ -37,7 +37,7 @@ impl BuildEngine for Engine {
         Ok(self.facts().await?.version)
     }
 
-    async fn connect(&self, session: Option<&BuildSession>) -> Result<UnixStream, EngineError> {
+    async fn connect(&self, session: Option<&BuildSession>) -> Result<LocalStream, EngineError> {
         self.buildkit(session).await
     }
 }

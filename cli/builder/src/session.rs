@@ -18,13 +18,13 @@ use proto_model::build::BuildSecret;
 use proto_model::image_name::normal_registry;
 use proto_model::limits::BUILD_CONTEXT_MAX_BYTES;
 use proto_model::login::TOKEN_USER;
+use shipping::platform;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
-use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
@@ -255,8 +255,8 @@ impl Ssh for SshAgents {
         request: Request<Streaming<BytesMessage>>,
     ) -> Result<Response<Self::ForwardAgentStream>, Status> {
         let id = request.metadata().get("buildkit.ssh.id").and_then(|id| id.to_str().ok()).unwrap_or_default();
-        let agent = UnixStream::connect(self.socket(id)?).await?;
-        let (answers, mut questions) = agent.into_split();
+        let agent = platform::connect(self.socket(id)?).await?;
+        let (answers, mut questions) = platform::split(agent);
         let mut incoming = request.into_inner();
         tokio::spawn(async move {
             while let Some(Ok(message)) = incoming.next().await {

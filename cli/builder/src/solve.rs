@@ -16,11 +16,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper_util::rt::TokioIo;
 use proto_model::build::{BuildContext, BuildNetwork, BuildSpec, CacheEntry};
 use shipping::engine::{BuildSession, EngineError};
+use shipping::platform::LocalStream;
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint, Server};
@@ -115,13 +115,13 @@ fn without_buildkit(error: EngineError) -> BuildError {
 }
 
 /// Opens the connection for BuildKit's callbacks. The shared key is per context, so unchanged files are not resent.
-async fn open_session(engine: &dyn BuildEngine, spec: &BuildSpec, id: &str) -> Result<UnixStream, BuildError> {
+async fn open_session(engine: &dyn BuildEngine, spec: &BuildSpec, id: &str) -> Result<LocalStream, BuildError> {
     let shared_key = proto_model::digest::short_hash(&format!("{:?}", spec.context));
     let session = BuildSession { id: id.to_owned(), shared_key, methods: METHODS.map(str::to_owned).into() };
     engine.connect(Some(&session)).await.map_err(without_buildkit)
 }
 
-async fn serve(stream: UnixStream, files: FileService, spec: BuildSpec, auth: RegistryAuth, ended: CancellationToken) {
+async fn serve(stream: LocalStream, files: FileService, spec: BuildSpec, auth: RegistryAuth, ended: CancellationToken) {
     // BuildKit closes a session that does not answer gRPC health checks.
     let (_, health) = tonic_health::server::health_reporter();
     let served = Server::builder()

@@ -241,16 +241,18 @@ fn scalar_text(cx: &Context<'_>, at: Mark, scalar: &Scalar, keys: &[&str]) -> Js
         Ok(path) => path.to_string_lossy().into_owned(),
         Err(_) => text.to_owned(),
     };
+    // On Windows, a node's path must not get a drive, and one with a drive could not be applied.
+    let mounted = |text: &str| if cfg!(windows) { text.to_owned() } else { absolute(text) };
     let text = scalar.text.as_str();
     let text = match keys {
         ["configs" | "secrets", _, "file"] | ["services", _, "build", "context"] if !is_remote(text) => absolute(text),
         ["services", _, "env_file" | "label_file"] | ["services", _, "env_file", "path"] => absolute(text),
         ["services", _, "volumes"] => match text.split_once(':') {
-            Some((source, rest)) if is_path(source) => format!("{}:{rest}", absolute(source)),
+            Some((source, rest)) if is_path(source) => format!("{}:{rest}", mounted(source)),
             _ => text.to_owned(),
         },
         ["services", _, "volumes", "source"] | ["volumes", _, "driver_opts", "device"] if is_path(text) => {
-            absolute(text)
+            mounted(text)
         }
         ["services", _, "security_opt"] => match text.split_once(['=', ':']) {
             Some(("seccomp", file)) if !matches!(file, "unconfined" | "builtin") => {

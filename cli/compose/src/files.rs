@@ -18,6 +18,7 @@ const DEFAULT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose
 const FILES_VARIABLE: &str = "COMPOSE_FILE";
 /// Overrides the separator in `COMPOSE_FILE`.
 const SEPARATOR_VARIABLE: &str = "COMPOSE_PATH_SEPARATOR";
+const DEFAULT_SEPARATOR: &str = if cfg!(windows) { ";" } else { ":" };
 /// Lists env files to use instead of `.env`; set by `--env-file`.
 pub const ENV_FILES_VARIABLE: &str = "COMPOSE_ENV_FILES";
 /// Default override file names, in order of preference. Used only if no manifest is named explicitly.
@@ -64,7 +65,7 @@ pub fn chosen(dir: &Path, env: &BTreeMap<String, String>, sources: &dyn Sources)
     match setting(FILES_VARIABLE) {
         None => nearest(dir),
         Some(files) => {
-            let separator = setting(SEPARATOR_VARIABLE).unwrap_or_else(|| ":".to_owned());
+            let separator = setting(SEPARATOR_VARIABLE).unwrap_or_else(|| DEFAULT_SEPARATOR.to_owned());
             files.split(&separator).filter(|file| !file.is_empty()).map(PathBuf::from).collect()
         }
     }

@@ -20,6 +20,7 @@ mod spans;
 mod suggest;
 mod tree;
 mod typography;
+mod windows_paths;
 mod words;
 
 #[cfg(test)]

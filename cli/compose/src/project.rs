@@ -3,7 +3,7 @@
 //! Never reads a file. Called by `load`.
 
 use std::collections::BTreeMap;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, Path, PathBuf, is_separator};
 
 use proto_model::id::ProjectName;
 
@@ -93,9 +93,9 @@ pub fn absolute(dir: &Path, path: &Path) -> PathBuf {
 /// Resolves a host path written at `at`. Expands `~`; a relative path is based on the project directory, or on the
 /// file's own if it is included or extended.
 pub fn host_path(cx: &Context<'_>, at: Mark, text: &str) -> Result<PathBuf, String> {
-    let in_home = text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    let in_home = text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(is_separator));
     match (in_home, cx.variable(at, "HOME")) {
-        (Some(rest), Some(home)) => Ok(absolute(Path::new(&home), Path::new(rest.trim_start_matches('/')))),
+        (Some(rest), Some(home)) => Ok(absolute(Path::new(&home), Path::new(rest.trim_start_matches(is_separator)))),
         (Some(_), None) => Err("`~` has no meaning without HOME in the environment".into()),
         (None, _) if text.starts_with('~') => Err("only your own home directory `~/` can be named".into()),
         (None, _) => Ok(absolute(cx.dir(at), Path::new(text))),

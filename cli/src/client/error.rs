@@ -36,6 +36,9 @@ impl From<CallError> for Failure {
     fn from(error: CallError) -> Failure {
         let message = error.to_string();
         match error {
+            CallError::Unreachable { place: ClusterAddress::Socket(_), .. } if !cfg!(target_os = "linux") => {
+                Failure::new(Exit::Unreachable, message).hint("servers run on Linux; reach them with `ctl context add`")
+            }
             CallError::Unreachable { place: ClusterAddress::Socket(_), .. } => Failure::new(Exit::Unreachable, message)
                 .hint("start one with `ctl dev`, or name another with --socket PATH"),
             CallError::Unreachable { .. } => {

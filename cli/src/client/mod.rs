@@ -15,13 +15,13 @@ use proto::id::RequestId;
 use proto::peer::Remote;
 use proto::states::NodeState;
 use proto::v1::{self, control_client::ControlClient};
-use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Request, Response, Status, Streaming};
 use transport::Channel;
 
 use crate::context::Contexts;
+use crate::platform::environment::connect_to_server;
 
 mod error;
 mod hosts;
@@ -65,7 +65,7 @@ pub struct Client {
 impl Client {
     pub async fn connect(socket: &Path) -> Result<Client, CallError> {
         // Probe the socket first: its error distinguishes "missing" from "permission denied"; a gRPC status does not.
-        if let Err(e) = UnixStream::connect(socket).await {
+        if let Err(e) = connect_to_server(socket).await {
             return Err(match e.kind() {
                 std::io::ErrorKind::PermissionDenied => CallError::Forbidden { socket: socket.to_owned() },
                 _ => CallError::Unreachable { place: ClusterAddress::Socket(socket.to_owned()), cause: in_words(&e) },

@@ -9,7 +9,6 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use proto::peer::Remote;
 use proto::v1;
-use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
@@ -18,6 +17,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status, Streaming};
 
 use crate::context::Contexts;
+use crate::platform::environment::connect_to_server;
 
 /// HTTP/2 keepalive interval and timeout for remote servers.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -153,7 +153,7 @@ pub(super) fn unix_channel(socket: &Path) -> Channel {
     let path = socket.to_owned();
     let connector = tower::service_fn(move |_: tonic::codegen::http::Uri| {
         let path = path.clone();
-        async move { UnixStream::connect(path).await.map(TokioIo::new) }
+        async move { connect_to_server(&path).await.map(TokioIo::new) }
     });
     Authorization(None).on(Endpoint::from_static("http://wherry.local").connect_with_connector_lazy(connector))
 }

@@ -2,15 +2,15 @@
 //!
 //! A file is there whole or not at all. Older ones are deleted only after the new one is synced and `--exec` succeeded.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, is_separator};
 use std::process::Stdio;
 use std::time::Duration;
 
 use crate::args::ServerBackupArgs;
 use crate::exit::{Exit, Failure};
+use crate::platform::files;
 use crate::session::Session;
 
 const EXTENSION: &str = ".backup";
@@ -24,8 +24,8 @@ pub async fn run(session: &mut Session, args: &ServerBackupArgs) -> Result<Exit,
     if args.every.is_some_and(|every| every < Duration::from_secs(1)) {
         return Err(Failure::usage("--every must be 1s or more"));
     }
-    if args.to.as_os_str().as_encoded_bytes().ends_with(b"/") {
-        DirBuilder::new().recursive(true).mode(0o700).create(&to).map_err(cannot("make", &to))?;
+    if args.to.to_string_lossy().ends_with(is_separator) {
+        files::private_directory().recursive(true).create(&to).map_err(cannot("make", &to))?;
     }
     if args.to.as_os_str() == "-" || fs::symlink_metadata(&to).is_ok_and(|found| !found.is_file()) && !to.is_dir() {
         return Err(Failure::usage(format!("{} is not a regular file or a directory", args.to.display()))
@@ -53,6 +53,7 @@ async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Resu
     let file = if to.is_dir() { to.join(&name) } else { to.to_owned() };
     write_whole(&file, &content).map_err(cannot("write", &file))?;
     session.terminal.line(&file.display().to_string())?;
+    session.terminal.notes(files::privacy_warning(&file));
     let (revision, key) = (summary.revision, summary.sealing_key);
     session
         .terminal
@@ -65,16 +66,21 @@ async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Resu
 
 fn write_whole(path: &Path, content: &[u8]) -> io::Result<()> {
     let unfinished = path.with_added_extension(format!("{}.tmp", std::process::id()));
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+    let mut file = files::private_file().create_new(true).open(&unfinished)?;
     let written = file.write_all(content).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&unfinished, path));
     written.inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    files::sync_directory(path.parent().unwrap_or(path))
 }
 
 async fn exec(command: &str, file: &Path) -> io::Result<()> {
     let mut shell = tokio::process::Command::new("sh");
     shell.args(["-c", command, "sh"]).arg(file).stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true);
-    let status = tokio::time::timeout(EXEC_WITHIN, shell.status()).await??;
+    let status = tokio::time::timeout(EXEC_WITHIN, shell.status()).await?.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound if cfg!(windows) => {
+            io::Error::other("it needs `sh`; run ctl from Git Bash, which has one")
+        }
+        _ => error,
+    })?;
     if status.success() { Ok(()) } else { Err(io::Error::other(status.to_string())) }
 }
 

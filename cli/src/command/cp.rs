@@ -1,11 +1,12 @@
 //! `ctl cp`: files between this machine and one container, with the path rules of `docker cp`.
 
 use std::io::{self, BufWriter, IsTerminal, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf, is_separator};
 
 use prost::bytes::{Buf, Bytes};
 use proto::streams::{Action, CHUNK_BYTES, Input, Output};
 use proto::v1;
+use shipping::platform::with_slashes;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
@@ -34,12 +35,15 @@ pub async fn run(session: &mut Session, args: &CpArgs) -> Result<Exit, Failure> 
 }
 
 fn remote(text: &str) -> Option<(&str, &str)> {
-    text.split_once(':').filter(|_| !text.starts_with(['/', '.']))
+    // On Windows, `C:\data` is a local path, as it is for `docker cp`.
+    let has_drive = matches!(Path::new(text).components().next(), Some(Component::Prefix(_)));
+    text.split_once(':').filter(|_| !has_drive && !text.starts_with(|c| c == '.' || is_separator(c)))
 }
 
 /// The name that a source gets in a directory. Empty for `DIR/.`, which means what is in it.
 fn base_name(source: &str) -> &str {
-    source.trim_end_matches('/').rsplit('/').next().filter(|name| !matches!(*name, "." | "..")).unwrap_or("")
+    let last = source.trim_end_matches(is_separator).rsplit(is_separator).next();
+    last.filter(|name| !matches!(*name, "." | "..")).unwrap_or("")
 }
 
 async fn upload(session: &mut Session, args: &CpArgs, name: &str, path: &str) -> Result<Exit, Failure> {
@@ -78,7 +82,7 @@ async fn upload(session: &mut Session, args: &CpArgs, name: &str, path: &str) ->
         copied = async { tokio::try_join!(packed, output.next()) } => copied,
         kind = signals.next() => Err(Failure::new(console::killed_by(kind), "the copy was interrupted")),
     };
-    let partial = format!("`{}` in {} may be partly written; copy it again", written.display(), ready.task);
+    let partial = format!("`{}` in {} may be partly written; copy it again", with_slashes(&written), ready.task);
     let (skipped, _) = copied.map_err(|failure| failure.hint(partial))?;
     session.terminal.notes(skipped.iter().map(|path| format!("left out {}: a socket, pipe or device", path.display())));
     session.terminal.say(&format!("copied to {}:{path}", ready.task));
@@ -119,7 +123,7 @@ async fn download(session: &mut Session, args: &CpArgs, name: &str, path: &str) 
         return Err(Failure::refused(format!("cannot write {}: it is a device, pipe or socket", args.destination))
             .hint("for a file's content, use `ctl cp NAME:PATH - | tar -xO`"));
     }
-    let lacks_directory = args.destination.ends_with('/') && !target.is_dir();
+    let lacks_directory = args.destination.ends_with(is_separator) && !target.is_dir();
     if target.is_dir() {
         target.push(base_name(path));
     }

@@ -6,6 +6,7 @@ use futures_util::stream::select_all;
 use futures_util::{StreamExt, TryStreamExt};
 use proto::streams::{Action, CHUNK_BYTES, Input, Output};
 use proto::v1;
+use socket2::SockRef;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -59,7 +60,7 @@ fn to(port: u16) -> Action {
 async fn forward(client: Client, name: ResolvedName, port: u16, mut socket: TcpStream) -> Result<(), Failure> {
     let _ = socket.set_nodelay(true);
     // Unless it ends well, the connection is reset: the client must not take a cut answer for a whole one.
-    let _ = rustix::net::sockopt::set_socket_linger(&socket, Some(std::time::Duration::ZERO));
+    let _ = SockRef::from(&socket).set_linger(Some(std::time::Duration::ZERO));
     let TaskStream { input, mut output, .. } = client.open_stream(&name, to(port)).await?;
     let (reader, mut writer) = socket.split();
     let up = async {
@@ -87,6 +88,6 @@ async fn forward(client: Client, name: ResolvedName, port: u16, mut socket: TcpS
         Err(_) = up => {}
         ended = down => ended?,
     }
-    let _ = rustix::net::sockopt::set_socket_linger(&socket, None);
+    let _ = SockRef::from(&socket).set_linger(None);
     Ok(())
 }

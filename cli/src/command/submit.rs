@@ -69,6 +69,10 @@ pub async fn prepare(
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args, purpose };
     let stored = stored_secrets(session, cluster, loaded)?;
+    if cfg!(windows) && !cluster.can_ship && !loaded.relative_paths.is_empty() {
+        return Err(Failure::refused("this cluster takes no uploads, and a Windows path means nothing on its nodes")
+            .hint("upgrade the cluster, or replace the relative paths in `volumes` by absolute paths of the nodes"));
+    }
     if cluster.is_dev && purpose == Purpose::Apply {
         check_host_paths(loaded)?;
     } else if !cluster.is_dev && !cluster.can_ship && !loaded.relative_paths.is_empty() && client.socket().is_none() {

@@ -16,6 +16,7 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::platform::terminal;
 use style::{BOLD, DIM, paint};
 
 /// A command's stdout and stderr, and the capabilities of the terminal.
@@ -72,7 +73,7 @@ impl Terminal {
     pub fn of_process() -> Terminal {
         let out_is_terminal = io::stdout().is_terminal();
         let err_is_terminal = io::stderr().is_terminal();
-        let dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
+        let dumb = !terminal::enable_escapes();
         let width = out_is_terminal.then(|| window(io::stdout()).0);
         Terminal {
             width,
@@ -183,9 +184,8 @@ impl Write for Plain {
 }
 
 /// The terminal's columns and lines, falling back to `COLUMNS` and `LINES`, then to 80 by 24.
-pub(crate) fn window(stream: impl std::os::fd::AsFd) -> (usize, usize) {
-    let (columns, lines) =
-        rustix::termios::tcgetwinsize(stream).map_or((0, 0), |size| (size.ws_col.into(), size.ws_row.into()));
+pub(crate) fn window(stream: impl terminal::Stream) -> (usize, usize) {
+    let (columns, lines) = terminal::size(stream).unwrap_or_default();
     let said = |name: &str| std::env::var(name).ok().and_then(|value| value.parse().ok());
     (known(columns, said("COLUMNS"), 80), known(lines, said("LINES"), 24))
 }

@@ -15,6 +15,7 @@ use proto::needs::Permission;
 use proto::spec::ProjectSpec;
 use proto::v1;
 use shipping::engine::{Engine, EngineFacts, LocalImage};
+use shipping::platform::{ENDPOINT_KIND, SCHEME};
 use shipping::saved::{SavedImage, left_out};
 
 use super::cluster::DeploymentNode;
@@ -45,8 +46,8 @@ impl LocalEngine {
     /// The engine of a dev cluster, or else the one that `docker` would use; or why there is none.
     pub async fn find(session: &Session, shipment: Shipment<'_>) -> Result<LocalEngine, String> {
         let endpoint = dev_endpoint(shipment).unwrap_or_else(|| docker_config(session).endpoint());
-        if endpoint.contains("://") && !endpoint.starts_with("unix://") {
-            return Err(format!("ctl reaches a Docker Engine only by a unix socket, and not at {endpoint}"));
+        if endpoint.contains("://") && !endpoint.starts_with(SCHEME) {
+            return Err(format!("ctl reaches a Docker Engine only by {ENDPOINT_KIND}, and not at {endpoint}"));
         }
         let engine = Engine::at(&endpoint);
         Ok(LocalEngine { facts: engine.facts().await.map_err(|error| error.to_string())?, engine })

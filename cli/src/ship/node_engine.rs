@@ -5,8 +5,8 @@ use futures_util::TryStreamExt;
 use proto::streams::{Action, CHUNK_BYTES, Input, Output};
 use proto::v1;
 use shipping::engine::{BuildSession, EngineError};
+use shipping::platform::{self, LocalStream};
 use tokio::io::AsyncWriteExt;
-use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
 
 use super::Shipment;
@@ -25,21 +25,21 @@ impl BuildEngine for NodeEngine<'_> {
         Ok(self.node.engine_version.clone())
     }
 
-    async fn connect(&self, session: Option<&BuildSession>) -> Result<UnixStream, EngineError> {
+    async fn connect(&self, session: Option<&BuildSession>) -> Result<LocalStream, EngineError> {
         let session =
             session.cloned().map(|s| v1::BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
         let (project, node) = (self.shipment.cluster.project.to_string(), self.node.name.clone());
         let opened = self.shipment.client.open_action(Action::Build(v1::BuildAction { project, node, session })).await;
         let stream = opened.map_err(|failure| EngineError::Local(failure.message))?;
-        let (ours, theirs) = UnixStream::pair()?;
+        let (ours, theirs) = platform::pair()?;
         tokio::spawn(relay(ours, stream));
         Ok(theirs)
     }
 }
 
 /// Ends with either side. BuildKit's client then reports the lost connection.
-async fn relay(socket: UnixStream, mut stream: TaskStream) {
-    let (reader, mut writer) = socket.into_split();
+async fn relay(socket: LocalStream, mut stream: TaskStream) {
+    let (reader, mut writer) = platform::split(socket);
     let to_node = async {
         let mut parts = ReaderStream::with_capacity(reader, CHUNK_BYTES);
         while let Ok(Some(data)) = parts.try_next().await

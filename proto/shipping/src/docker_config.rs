@@ -15,9 +15,10 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use zeroize::Zeroizing;
 
+use crate::platform::{DEFAULT_ENDPOINT, HOME_VARIABLE};
+
 /// A helper may ask a cloud, or wait for somebody to unlock a keychain.
 const HELPER_WITHIN: Duration = Duration::from_secs(30);
-const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
 #[derive(Debug, Clone)]
 pub struct DockerConfig {
@@ -28,10 +29,10 @@ pub struct DockerConfig {
 impl DockerConfig {
     /// That of a process with this environment. systemd gives services of root no `HOME`.
     pub fn of(env: impl Fn(&str) -> Option<String>) -> DockerConfig {
-        let names = ["DOCKER_CONFIG", "DOCKER_CONTEXT", "DOCKER_HOST", "HOME"];
+        let names = ["DOCKER_CONFIG", "DOCKER_CONTEXT", "DOCKER_HOST", HOME_VARIABLE];
         let env: BTreeMap<String, String> =
             names.iter().filter_map(|name| Some(((*name).to_owned(), env(name).filter(|v| !v.is_empty())?))).collect();
-        let home = Path::new(env.get("HOME").map_or("/root", String::as_str));
+        let home = Path::new(env.get(HOME_VARIABLE).map_or("/root", String::as_str));
         DockerConfig { dir: env.get("DOCKER_CONFIG").map_or_else(|| home.join(".docker"), PathBuf::from), env }
     }
 
@@ -43,7 +44,7 @@ impl DockerConfig {
             let context = self.read(&format!("contexts/meta/{}/meta.json", sha256_hex(name.as_bytes()))).ok()?;
             context["Endpoints"]["docker"]["Host"].as_str().map(str::to_owned)
         };
-        self.env.get("DOCKER_HOST").cloned().or_else(of_context).unwrap_or_else(|| format!("unix://{DEFAULT_SOCKET}"))
+        self.env.get("DOCKER_HOST").cloned().or_else(of_context).unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned())
     }
 
     /// The login for a registry, written as `normal_registry` does. An error says which file or helper has failed.

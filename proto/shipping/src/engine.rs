@@ -18,11 +18,11 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
 use crate::chunks;
 use crate::layer::SparingWriter;
+use crate::platform::{self, LocalStream};
 
 const LOOK_WITHIN: Duration = Duration::from_secs(10);
 /// Below the time that a server gives a node to answer a question.
@@ -76,9 +76,9 @@ impl From<io::Error> for EngineError {
 }
 
 impl Engine {
-    /// `endpoint` is `unix:///path` or a plain path.
+    /// `endpoint` is `unix:///path`, on Windows `npipe:////./pipe/name`, or a plain path.
     pub fn at(endpoint: &str) -> Engine {
-        Engine { socket: endpoint.strip_prefix("unix://").unwrap_or(endpoint).into() }
+        Engine { socket: endpoint.strip_prefix(platform::SCHEME).unwrap_or(endpoint).into() }
     }
 
     pub async fn facts(&self) -> Result<EngineFacts, EngineError> {
@@ -179,7 +179,7 @@ impl Engine {
     }
 
     /// A connection to BuildKit's control API; or, with a session, one on which BuildKit calls us.
-    pub async fn buildkit(&self, session: Option<&BuildSession>) -> Result<UnixStream, EngineError> {
+    pub async fn buildkit(&self, session: Option<&BuildSession>) -> Result<LocalStream, EngineError> {
         let path = if session.is_some() { "/session" } else { "/grpc" };
         let mut head = format!("POST {path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n");
         for (name, value) in session.iter().flat_map(|session| session.headers()) {
@@ -189,7 +189,7 @@ impl Engine {
             head.push_str(&format!("X-Docker-Expose-Session-{name}: {value}\r\n"));
         }
         let upgrade = async {
-            let mut stream = UnixStream::connect(&self.socket).await?;
+            let mut stream = platform::connect(&self.socket).await?;
             stream.write_all(format!("{head}Content-Length: 0\r\n\r\n").as_bytes()).await?;
             let mut answer = Vec::new();
             // Byte by byte, so that no HTTP/2 data after the headers is consumed.
@@ -211,7 +211,7 @@ impl Engine {
     }
 
     async fn send(&self, asked: Request<Body>) -> Result<Response<Incoming>, EngineError> {
-        let stream = UnixStream::connect(&self.socket).await.map_err(|e| self.lost(&e))?;
+        let stream = platform::connect(&self.socket).await.map_err(|e| self.lost(&e))?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|e| self.lost(&e))?;
         tokio::spawn(connection);

@@ -78,8 +78,8 @@ impl Write for SparingWriter<'_> {
 
 /// Fails unless the disk of this file or directory has room for so many more bytes.
 pub fn require_room(on: &File, bytes: u64) -> io::Result<()> {
-    let disk = rustix::fs::fstatvfs(on)?;
-    let (free, needed) = (disk.f_bavail.saturating_mul(disk.f_frsize), bytes.saturating_add(DISK_RESERVE_BYTES));
+    let Some(free) = crate::platform::free_bytes(on)? else { return Ok(()) };
+    let needed = bytes.saturating_add(DISK_RESERVE_BYTES);
     let why = || format!("the disk is too full: {} MiB are free, and {} MiB are needed", free >> 20, needed >> 20);
     if free < needed { Err(io::Error::new(io::ErrorKind::StorageFull, why())) } else { Ok(()) }
 }

@@ -10,12 +10,11 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::engine::{Engine, EngineError};
-use crate::{chunks, layer};
+use crate::{chunks, layer, platform};
 
 /// Bytes of an image's configuration, and of `manifest.json`.
 pub const CONFIG_MAX_BYTES: u64 = 8 << 20;
@@ -166,7 +165,7 @@ impl Blob for Part {
 impl Read for Part {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let most = buffer.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
-        let length = self.file.read_at(&mut buffer[..most], self.offset)?;
+        let length = platform::read_at(&self.file, &mut buffer[..most], self.offset)?;
         self.offset += length as u64;
         self.left -= length as u64;
         Ok(length)

@@ -7,10 +7,10 @@ use proto_model::limits::{UPLOAD_ENTRIES_MAX, UPLOAD_MAX_BYTES};
 use std::cell::Cell;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use crate::layer::{self, Hashing};
+use crate::platform::{attributes, with_slashes};
 
 const ROOT: &str = "content";
 /// Up to this size a fingerprint covers the files' bytes; above it, only their names and sizes.
@@ -108,7 +108,7 @@ impl Tree {
         let mut hash = Hashing::new(io::sink());
         for (path, metadata) in self.entries.iter().filter_map(|(path, m)| Some((path, m.as_ref()?))) {
             if metadata.is_file() {
-                write!(hash, "{}\0{}\0", path.display(), metadata.len())?;
+                write!(hash, "{}\0{}\0", with_slashes(path), metadata.len())?;
             }
             if metadata.is_file() && self.bytes <= FINGERPRINT_MAX_BYTES {
                 let whole = self.on_disk(path);
@@ -151,19 +151,20 @@ fn header(metadata: Option<&Metadata>, keep: Keep) -> tar::Header {
         Some(link) if link.is_symlink() => (tar::EntryType::Symlink, 0),
         _ => (tar::EntryType::Directory, 0),
     };
-    let (mode, uid, gid) = match metadata {
+    let attributes = metadata.map(attributes);
+    let (mode, uid, gid) = match attributes {
         None => (0o777, 0, 0),
-        Some(public) if keep == Keep::Little && public.mode() & 0o004 != 0 => {
-            (if public.mode() & 0o100 == 0 { 0o644 } else { 0o755 }, 0, 0)
+        Some(public) if keep == Keep::Little && public.mode & 0o004 != 0 => {
+            (if public.mode & 0o100 == 0 { 0o644 } else { 0o755 }, 0, 0)
         }
-        Some(other) => (other.mode() & 0o1777, other.uid(), other.gid()),
+        Some(other) => (other.mode & 0o1777, other.uid, other.gid),
     };
     header.set_entry_type(kind);
     header.set_size(size);
     header.set_mode(mode);
     header.set_uid(uid.into());
     header.set_gid(gid.into());
-    header.set_mtime(metadata.filter(|_| keep == Keep::All).and_then(|m| u64::try_from(m.mtime()).ok()).unwrap_or(0));
+    header.set_mtime(attributes.filter(|_| keep == Keep::All).and_then(|a| u64::try_from(a.mtime).ok()).unwrap_or(0));
     header
 }
 
@@ -244,7 +245,7 @@ pub fn unpack(archive: &mut dyn Read, into: &Path) -> io::Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
     fn sample(mode: u32) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();

@@ -7,6 +7,7 @@ mod dial;
 mod enrol;
 mod identity_file;
 mod key;
+#[cfg(target_os = "linux")]
 mod memory;
 pub mod peer_cert;
 
@@ -15,6 +16,7 @@ pub use dial::{Credentials, Remote, Trust, certificates_in, explain, explain_sta
 pub use enrol::{EnrolError, enrol, enrol_server, now_ms, renew, sleep_until};
 pub use identity_file::{IdentityFileError, Issued, StoredIdentity};
 pub use key::{KEY_NOT_PROVED, KeyError, P256_PUBLIC_BYTES, PrivateKey, enrolment_proof, proves_enrolment};
+#[cfg(target_os = "linux")]
 pub use memory::keep_memory_to_itself;
 
 /// Where servers listen for operators.

@@ -60,11 +60,22 @@ fn a_licence_that_forbids_shipping_is_noticed() {
 #[test]
 fn the_lower_crates_know_no_runtime_and_the_client_needs_no_server() {
     let acting = ["tokio", "tonic", "prost", "rustls", "tracing"];
+    let of_hosts = [
+        "agent",
+        "agent-dataplane",
+        "agent-engine",
+        "gateway",
+        "orchestrator",
+        "orchestrator-engine",
+        "orchestrator-raft",
+        "netlink-packet-core",
+    ];
     for (arguments, absent) in [
         ("-p proto-model -p compose -p orchestrator-engine -p agent-engine", &acting[..]),
         ("-p gateway", &["tonic", "bollard"]),
         ("-p agent-dataplane", &["bollard", "agent"]),
-        ("-p cli --target=aarch64-apple-darwin", &["agent", "agent-dataplane", "orchestrator"]),
+        ("-p cli --target=aarch64-apple-darwin", &of_hosts[..]),
+        ("-p cli --target=x86_64-pc-windows-msvc", &of_hosts[..]),
     ] {
         let packages = tree(arguments);
         let names: BTreeSet<&str> = packages.iter().filter_map(|line| line.split(' ').next()).collect();

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::super::tree::{Entry, Mark, Merging, Node, Scalar, Value};
 use crate::context::Context;
+use crate::windows_paths::split_mount;
 
 /// A key path, as a linked list from leaf to root.
 #[derive(Clone, Copy)]
@@ -332,7 +333,7 @@ fn port(item: &Node) -> Option<String> {
 fn mount(item: &Node) -> Option<String> {
     let target = match &item.value {
         Value::Scalar(scalar) => {
-            let mut parts = scalar.text.split(':');
+            let mut parts = split_mount(&scalar.text, cfg!(windows)).into_iter();
             let first = parts.next()?;
             parts.next().unwrap_or(first).to_owned()
         }

@@ -203,9 +203,11 @@ fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> 
 /// Parses `build.ssh` into SSH agent sockets by id. An id without a path uses `SSH_AUTH_SOCK`.
 fn ssh(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, PathBuf> {
     const SOCKET: &str = "SSH_AUTH_SOCK";
+    const WINDOWS_AGENT: &str = r"\\.\pipe\openssh-ssh-agent";
     let mut agents = BTreeMap::new();
     for (id, value, at) in cx.pairs(field) {
-        let Some(written) = value.filter(|value| !value.is_empty()).or_else(|| cx.variable(at, SOCKET)) else {
+        let named = value.filter(|value| !value.is_empty()).or_else(|| cx.variable(at, SOCKET));
+        let Some(written) = named.or_else(|| cfg!(windows).then(|| WINDOWS_AGENT.to_owned())) else {
             let text =
                 format!("`{}`: there is no SSH agent: {SOCKET} is not set; steps that need one fail", field.path);
             cx.remark(at, text);

@@ -81,6 +81,11 @@ fn options(cx: &mut Context<'_>, field: &Field<'_>, is_local: bool) -> BTreeMap<
         is_local && options.get("o").is_some_and(|o| o.split(',').any(|o| matches!(o.trim(), "bind" | "rbind")));
     if let Some(device) = options.get_mut("device").filter(|device| binds && !device.starts_with('/')) {
         match host_path(cx, field.node.at, device) {
+            Ok(_) if cfg!(windows) => {
+                let message =
+                    format!("`{}.device`: `{}` is a Windows path, which no node has", field.path, shorten(device));
+                cx.problem(field.at, message, "write the absolute path on the node, which begins with `/`");
+            }
             Ok(path) => *device = path.to_string_lossy().into_owned(),
             Err(why) => cx.problem(field.at, format!("`{}.device`: `{}` {why}", field.path, shorten(device)), ""),
         }

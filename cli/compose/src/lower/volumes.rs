@@ -3,6 +3,7 @@
 //! Does not check that host paths exist. Called by `service`.
 
 use std::collections::BTreeMap;
+use std::path::MAIN_SEPARATOR;
 
 use proto_model::spec::{Mount, MountSource, Relabel};
 
@@ -11,6 +12,7 @@ use super::super::tree::{Mark, Value, shorten};
 use super::super::words;
 use super::{Declared, keys};
 use crate::context::{Context, Field, Fields};
+use crate::windows_paths;
 
 const TYPES: &str = "write volume, bind, tmpfs or image";
 
@@ -130,7 +132,7 @@ pub fn check_target(cx: &mut Context<'_>, field: &Field<'_>, target: &str) -> bo
 
 fn short(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Option<Mount> {
     let text = cx.filled_text(item)?;
-    let parts: Vec<&str> = text.split(':').collect();
+    let parts = windows_paths::split_mount(text, cfg!(windows));
     let (source, target, options) = match parts.as_slice() {
         [target] => (None, *target, ""),
         [source, target] => (Some(*source), *target, ""),
@@ -147,7 +149,7 @@ fn short(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Opt
     }
     let source = match source {
         None => MountSource::Anonymous,
-        Some(path) if path.starts_with(['/', '.', '~']) => bind(cx, item, path, true)?,
+        Some(path) if path.starts_with(['/', '.', '~']) || is_of_windows(path) => bind(cx, item, path, true)?,
         Some(name) => volume(cx, item, name, declared)?,
     };
     let source = options.on(cx, item, source)?;
@@ -217,14 +219,26 @@ fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Optio
     options
 }
 
+fn is_of_windows(path: &str) -> bool {
+    cfg!(windows) && windows_paths::is_absolute(path)
+}
+
 fn bind(cx: &mut Context<'_>, field: &Field<'_>, path: &str, create: bool) -> Option<MountSource> {
+    if cfg!(windows) && path.starts_with('/') {
+        return Some(MountSource::Bind { path: windows_paths::of_node(path), create, propagation: None });
+    }
     match host_path(cx, field.node.at, path) {
         Ok(absolute) => {
             // `${PWD}/data` means this machine, too.
             let dir = cx.dir(field.node.at);
             let is_substituted = matches!(&field.node.value, Value::Scalar(scalar) if scalar.substituted);
             let is_by_pwd = is_substituted && absolute.starts_with(dir) && dir.parent().is_some();
-            let absolute = absolute.to_string_lossy().into_owned();
+            if is_of_windows(path) && !is_by_pwd || cfg!(windows) && path.starts_with('~') {
+                let message = format!("`{}`: `{}` is a Windows path, which no node has", field.path, shorten(path));
+                cx.problem(field.node.at, message, windows_paths::HINT);
+                return None;
+            }
+            let absolute = absolute.to_string_lossy().replace(MAIN_SEPARATOR, "/");
             if path.starts_with('~') {
                 let message = format!("`{}` means {absolute} on the node; `~` is not uploaded", shorten(path));
                 cx.remark(field.node.at, message);

@@ -10,7 +10,7 @@ use futures_util::TryStreamExt;
 use proto::states::{NodeState, ServiceState, VolumeState};
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1::{self, VolumeAction};
-use tokio::fs::File;
+use tokio::fs::{File, OpenOptions};
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 use tokio_util::io::ReaderStream;
@@ -25,6 +25,7 @@ use crate::console::{self, EndSignals};
 use crate::exit::{Exit, Failure};
 use crate::name::thing;
 use crate::output::volumes;
+use crate::platform::files;
 use crate::session::Session;
 use crate::time::now_ms;
 
@@ -46,7 +47,7 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Resu
     agree(session, args.choice.yes, &format!("Stop the tasks of {} for the backup?", chosen[0].title))?;
     let (partial, unwritable) = (format!("{}.{}.part", path.display(), std::process::id()), trouble("write", &path));
     let mut file =
-        File::options().write(true).create_new(true).mode(0o600).open(&partial).await.map_err(&unwritable)?;
+        OpenOptions::from(files::private_file()).create_new(true).open(&partial).await.map_err(&unwritable)?;
     let copy = async {
         let mut source = open(&chosen[0], false, "").await?;
         while let Output::Data(data) = source.output.next().await? {
@@ -59,6 +60,7 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Resu
         .and_then(|goals| std::fs::rename(&partial, &path).map(|()| goals).map_err(&unwritable));
     let goals = saved.inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
     session.terminal.line(&format!("{} is saved in {}", chosen[0].title, args.file.display()))?;
+    session.terminal.notes(files::privacy_warning(&path));
     until_running(session, goals).await
 }
 

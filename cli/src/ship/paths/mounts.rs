@@ -7,6 +7,7 @@ use std::sync::Arc;
 use proto::spec::{
     Constraint, Directory, DirectoryMode, Mount, MountSource, ProjectSpec, ServiceSpec, Upload, VolumeSpec,
 };
+use shipping::platform::with_slashes;
 
 use super::decide::Decision;
 use super::mapping::Mapping;
@@ -36,7 +37,7 @@ pub fn rewrite(
                     .ok()
                     .filter(|_| below.path.key != mapping.path.key);
                 if let Some(within) = within.filter(|_| !is_on_host(mapping, directories)) {
-                    let target = Path::new(&mount.target).join(within).to_string_lossy().into_owned();
+                    let target = with_slashes(&Path::new(&mount.target).join(within));
                     nested.push((Mount { target, ..mount.clone() }, below));
                 }
             }
@@ -86,7 +87,7 @@ fn redirect<'a>(
     directories: &'a Directories,
     uploads: &BTreeMap<String, Upload>,
 ) -> Option<(&'a String, &'a Directory)> {
-    let within = mapping.inside.as_ref().map(|(_, within)| within.to_string_lossy().into_owned());
+    let within = mapping.inside.as_ref().map(|(_, within)| with_slashes(within));
     let Some((key, directory)) = holder(mapping, directories) else {
         let unsent = || Upload { name: mapping.path.key.clone(), digest: String::new() };
         mount.source = MountSource::Upload(uploads.get(&mapping.path.key).cloned().unwrap_or_else(unsent));

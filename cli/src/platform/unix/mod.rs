@@ -1,0 +1,6 @@
+//! Linux and macOS.
+
+pub mod environment;
+pub mod files;
+pub mod signals;
+pub mod terminal;

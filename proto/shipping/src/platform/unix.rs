@@ -1,0 +1,54 @@
+//! Linux and macOS: local servers listen on unix sockets, and files have owners and modes.
+
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::Attributes;
+
+/// How the endpoints that `connect` can reach begin.
+pub const SCHEME: &str = "unix://";
+/// What such an endpoint is called in messages.
+pub const ENDPOINT_KIND: &str = "a unix socket";
+pub const DEFAULT_ENDPOINT: &str = "unix:///var/run/docker.sock";
+/// Names the directory that has `.docker`.
+pub const HOME_VARIABLE: &str = "HOME";
+
+/// A connection to a server on this machine.
+pub type LocalStream = tokio::net::UnixStream;
+
+pub async fn connect(socket: &Path) -> io::Result<LocalStream> {
+    LocalStream::connect(socket).await
+}
+
+/// Two streams that are connected to each other.
+pub fn pair() -> io::Result<(LocalStream, LocalStream)> {
+    LocalStream::pair()
+}
+
+pub fn split(stream: LocalStream) -> (impl AsyncRead + Unpin, impl AsyncWrite + Unpin) {
+    stream.into_split()
+}
+
+pub fn attributes(metadata: &Metadata) -> Attributes {
+    Attributes {
+        mode: metadata.mode(),
+        uid: metadata.uid(),
+        gid: metadata.gid(),
+        mtime: metadata.mtime(),
+        mtime_nanos: metadata.mtime_nsec(),
+        hard_link: (metadata.nlink() > 1).then(|| (metadata.dev(), metadata.ino())),
+    }
+}
+
+pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    file.read_at(buffer, offset)
+}
+
+/// The free space on the disk of this file, if it is known.
+pub(crate) fn free_bytes(on: &File) -> io::Result<Option<u64>> {
+    let disk = rustix::fs::fstatvfs(on)?;
+    Ok(Some(disk.f_bavail.saturating_mul(disk.f_frsize)))
+}
