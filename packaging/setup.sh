@@ -73,6 +73,21 @@ conda_environment() {
   echo "$*" >"$dir/installed"
 }
 
+# build_release COMMIT PROGRAM: builds the programs of an earlier commit, a little optimised, and prints the path of one.
+build_release() {
+  local dir=$target/earlier-$1
+  if [[ ! -x $dir/$2 ]]; then
+    git -C "$root" cat-file -e "$1" 2>/dev/null || die "commit $1 is not in this clone" "fetch the whole history"
+    say "building commit $1"
+    as_builder mkdir -p "$dir/source"
+    git -C "$root" archive "$1" | as_builder tar -C "$dir/source" -xf -
+    (cd "$dir/source" && as_builder env CARGO_TARGET_DIR="$dir/target" CARGO_PROFILE_RELEASE_OPT_LEVEL=1 \
+      cargo build --quiet --locked --release --package cli --bin "$2") || die "commit $1 does not build" "see above"
+    as_builder cp "$dir/target/release/$2" "$dir/$2"
+  fi
+  printf '%s\n' "$dir/$2"
+}
+
 # The Debian packages this machine lacks, one per line.
 missing_packages() {
   have cc || printf '%s\n' gcc

@@ -20,7 +20,8 @@ use crate::watchdog::Watchdog;
   agent --join 10.0.0.1:7421 --token-file /root/token    on another host
   agent --data-dir ./node --server-socket ./agents.sock --label disk=ssd
 
-Containers keep running when the agent ends; the next one adopts them."
+Containers keep running when the agent ends; the next one adopts them.
+When systemd shuts the host down, or on SIGUSR1, it first hands its tasks over to other nodes."
 )]
 pub struct Args {
     /// Directory for what survives a restart (0700); one agent at a time
@@ -92,6 +93,7 @@ impl From<Args> for Config {
             deny: args.deny.into_iter().collect(),
             watchdog: Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
+            shutdown: Default::default(),
         }
     }
 }

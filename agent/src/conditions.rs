@@ -15,6 +15,7 @@ pub(crate) async fn keep(
     mut dataplane: watch::Receiver<Option<DataplaneStatus>>,
     mut firewall_problem: watch::Receiver<String>,
     mut host: watch::Receiver<HostProblems>,
+    mut shutting_down: watch::Receiver<bool>,
     conditions: watch::Sender<NodeConditions>,
 ) {
     let first_of = |one: String, other: String| if one.is_empty() { other } else { one };
@@ -36,6 +37,7 @@ pub(crate) async fn keep(
             network_repair: status.repair,
             gateway_problem: gateway_problem.clone(),
             forwards: status.forwards,
+            shutting_down: *shutting_down.borrow_and_update(),
             ..of_worker
         };
         publish(&conditions, now);
@@ -44,6 +46,7 @@ pub(crate) async fn keep(
             Ok(()) = dataplane.changed() => {}
             Ok(()) = host.changed() => {}
             Ok(()) = firewall_problem.changed() => {}
+            Ok(()) = shutting_down.changed() => {}
             else => return,
         }
     }

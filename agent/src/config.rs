@@ -11,6 +11,7 @@ use crate::identity::IdentityError;
 use crate::ledger::LedgerError;
 use crate::link::ServerAddress;
 use crate::runtime::RuntimeError;
+use crate::shutdown::Shutdown;
 use crate::watchdog::Watchdog;
 
 #[derive(Debug, Clone)]
@@ -32,6 +33,7 @@ pub struct Config {
     /// Shuts the agent down and stops its containers in dependency order, with DNS still up. The containers are not
     /// removed; the next run restarts them.
     pub halt: CancellationToken,
+    pub shutdown: Shutdown,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -45,7 +45,7 @@ pub async fn run(runtime: Arc<dyn ContainerRuntime>, ledger: Arc<Ledger>, proble
 }
 
 /// A disk that `was_full` needs twice the room to count as usable, so that the condition does not flap.
-fn disk_problem(dir: &Path, was_full: bool) -> Option<String> {
+pub(crate) fn disk_problem(dir: &Path, was_full: bool) -> Option<String> {
     let disk = rustix::fs::statvfs(dir).ok()?;
     let needed = FREE_MIN_BYTES.min(disk.f_blocks * disk.f_frsize / 100) << u8::from(was_full);
     let is_full = disk.f_bavail * disk.f_frsize < needed || disk.f_files > 0 && disk.f_favail == 0;

@@ -10,7 +10,11 @@ use tokio_util::sync::CancellationToken;
 use crate::args::Args;
 use crate::config::Config;
 use crate::node;
+use crate::shutdown::{HAND_OVER_WITHIN, is_host_stopping};
 use crate::watchdog::Watchdog;
+
+/// The hand-over, and time to begin it and to stop. The unit's own limit stays short, for restarts.
+const STOP_WITHIN_SHUTDOWN_US: u32 = (HAND_OVER_WITHIN.as_secs() as u32 + 40) * 1_000_000;
 
 /// Runs the agent until a signal arrives, then exits with 0. `words` is argv, including the program name.
 pub fn main(words: Vec<OsString>) -> ExitCode {
@@ -29,17 +33,22 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
 async fn run(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut host_stops = signal(SignalKind::user_defined1())?;
     let stop = CancellationToken::new();
-    let watchdog = config.watchdog.clone();
-    let on_signal = stop.clone();
+    let (watchdog, shutdown, on_signal) = (config.watchdog.clone(), config.shutdown.clone(), stop.clone());
+    tokio::spawn(async move { tell_service_manager(&watchdog).await });
     tokio::spawn(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-            () = tell_service_manager(&watchdog) => {}
-        }
+        let hands_over = tokio::select! {
+            _ = terminate.recv() => is_host_stopping().await,
+            _ = host_stops.recv() => true,
+            _ = interrupt.recv() => false,
+        };
         // A failure is harmless: systemd notices the exit anyway.
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
+        if hands_over {
+            let _ = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(STOP_WITHIN_SHUTDOWN_US)]);
+            shutdown.hand_over().await;
+        }
         on_signal.cancel();
     });
     Ok(node::run(config, stop).await?)

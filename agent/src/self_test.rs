@@ -96,7 +96,7 @@ fn answers(target: impl Fn(u16) -> SocketAddr) -> bool {
 }
 
 /// Whether the ufw firewall is enabled.
-fn has_ufw() -> bool {
+pub(crate) fn has_ufw() -> bool {
     let settings = std::fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
     settings.lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes"))
 }

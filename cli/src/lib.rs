@@ -18,6 +18,7 @@ pub mod dev;
 pub mod exit;
 #[cfg(target_os = "linux")]
 pub mod host;
+pub mod host_report;
 mod leading_options;
 pub mod manifest_loader;
 pub mod name;
@@ -26,6 +27,7 @@ pub mod paths;
 mod platform;
 #[cfg(target_os = "linux")]
 pub mod process;
+mod remote;
 pub mod session;
 pub mod ship;
 pub mod time;
@@ -169,6 +171,15 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
         Command::HandBack(args) => Box::pin(command::take_over::hand_back(session, args)).await,
         Command::Hosts(args) => match &args.command {
+            ClusterCommand::Init(init) if let Some(destination) = &init.destination => {
+                Box::pin(command::set_up::init(session, destination, init)).await
+            }
+            ClusterCommand::Add(add) => Box::pin(command::set_up::add(session, add)).await,
+            ClusterCommand::Upgrade(upgrade) => Box::pin(command::upgrade::run(session, upgrade)).await,
+            #[cfg(target_os = "linux")]
+            ClusterCommand::Install(install) => command::install::install(session, install),
+            #[cfg(target_os = "linux")]
+            ClusterCommand::Uninstall(install) => Box::pin(command::install::uninstall(session, install)).await,
             #[cfg(target_os = "linux")]
             ClusterCommand::Init(init) => Box::pin(command::cluster::init(session, init)).await,
             #[cfg(target_os = "linux")]
@@ -176,11 +187,19 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             #[cfg(target_os = "linux")]
             ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
             #[cfg(not(target_os = "linux"))]
-            ClusterCommand::Init(_) | ClusterCommand::Join(_) | ClusterCommand::Leave(_) => Err(Failure::needs_linux()),
+            ClusterCommand::Init(_) => {
+                Err(Failure::needs_linux().hint("`ctl cluster init USER@HOST` sets a host up over SSH"))
+            }
+            #[cfg(not(target_os = "linux"))]
+            ClusterCommand::Join(_)
+            | ClusterCommand::Leave(_)
+            | ClusterCommand::Install(_)
+            | ClusterCommand::Uninstall(_) => Err(Failure::needs_linux()),
             ClusterCommand::Adopt(adopt) => Box::pin(command::adopt::run(session, adopt)).await,
             ClusterCommand::Settings(settings) => command::settings::run(session, settings).await,
             ClusterCommand::RotateKey(rotate) => command::rotate_key::run(session, rotate).await,
         },
+        Command::Doctor(args) => Box::pin(command::doctor::run(session, args)).await,
         Command::Context(args) => match &args.command {
             ContextCommand::Add(add) => command::context::add(session, add).await,
             ContextCommand::Use(name) => command::context::choose(session, &name.name),

@@ -62,7 +62,7 @@ struct Arguments {
     #[arg(long, value_name = "FILE", requires = "join")]
     token_file: Option<PathBuf>,
     /// Container range of a new cluster, such as 10.210.0.0/16
-    #[arg(long, value_name = "CIDR")]
+    #[arg(long, value_name = "CIDR", env = "WHERRY_RANGE")]
     range: Option<Cidr>,
     /// Write this server's metrics to this file every ten seconds, for Prometheus' node exporter
     #[arg(long, value_name = "PATH", env = "WHERRY_METRICS_FILE")]

@@ -242,6 +242,7 @@ impl Guest {
             advertised: Default::default(),
             watchdog: agent::watchdog::Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
+            shutdown: Default::default(),
             deny: Default::default(),
         };
         engine.add_to_registry("img:1", ImageInfo::default());

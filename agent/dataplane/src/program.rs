@@ -50,6 +50,9 @@ struct DataplaneArgs {
     /// Be the user-space WireGuard of this device instead
     #[arg(long, value_name = "DEVICE", hide = true)]
     wireguard: Option<String>,
+    /// Started by `reparent`
+    #[arg(long, hide = true)]
+    reparented: bool,
 }
 
 /// Whether this process was started as the data plane.
@@ -62,6 +65,10 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     if let Some(device) = &args.wireguard {
         return crate::process::exit_code(wireguard::run(device));
     }
+    // Only a running data plane starts this program by that name with systemd's socket.
+    if is_called() && !args.reparented && std::env::var_os("NOTIFY_SOCKET").is_some() {
+        return crate::process::exit_code_of(reparent(&args.data_dir));
+    }
     proto::journal::open("info");
     proto::open_files::raise_limit();
     // Ctrl-C on the agent's terminal must not end this process. Fails for a process that a shell started, as it should.
@@ -72,6 +79,22 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
         let dir = dir.with_context(|| format!("cannot use the directory {}", args.data_dir.display()))?;
         if args.remove { remove(&dir).await.context("cannot remove the node's network rules") } else { run(dir).await }
     })
+}
+
+/// Starts the real successor and exits once that serves, which makes it a child of systemd. As a child of its
+/// predecessor, which lives until its last connection closes, its death would go unnoticed.
+async fn reparent(data_dir: &Path) -> anyhow::Result<()> {
+    let dir = DataplaneDir::open(data_dir)?;
+    let mut successor = dir.command(&std::env::current_exe()?).arg("--reparented").spawn()?;
+    let pid = format!("{}\n", successor.id().unwrap_or_default());
+    while !std::fs::read_to_string(dir.file("pid")).is_ok_and(|written| written == pid) {
+        if let Ok(status) = tokio::time::timeout(SAVE_EVERY, successor.wait()).await {
+            anyhow::bail!("the successor ended ({})", status?);
+        }
+    }
+    // An exit before the predecessor has the confirmation would look to it like a failure.
+    tokio::time::sleep(SAVE_EVERY).await;
+    Ok(())
 }
 
 /// Ends the data plane, and removes what it has put into the kernel.

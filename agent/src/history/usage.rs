@@ -71,7 +71,10 @@ impl Sampler {
                 joined.insert(series.task, series);
             }
         }
-        v1::GetUsageResponse { series: joined.into_values().collect(), problems, ..Frame::default() }
+        let notes = Vec::from_iter(lacks_memory_cgroup(&self.views.borrow()).then(|| {
+            "its kernel has no memory cgroup, so the memory of tasks is neither measured nor limited; see `ctl doctor`".to_owned()
+        }));
+        v1::GetUsageResponse { series: joined.into_values().collect(), problems, notes, ..Frame::default() }
     }
 
     /// The first frame from each of `SAMPLES` moments on, and what is missing.
@@ -113,13 +116,18 @@ fn frame(set: Option<&AssignmentSet>, view: &View) -> Frame {
     let tasks = view.pids.iter().flatten().filter_map(|(id, pid)| {
         let task = set?.tasks.get(id)?;
         let sample = kernel::of_container(root, *pid, &view.containers.get(id)?.0, task.own_address().is_some())?;
-        let sample = v1::UsageSample { memory_limit_bytes: task.container.limits.memory_bytes.unwrap_or(0), ..sample };
+        let limit = task.container.limits.memory_bytes.filter(|_| !lacks_memory_cgroup(view));
+        let sample = v1::UsageSample { memory_limit_bytes: limit.unwrap_or(0), ..sample };
         Some(v1::UsageSeries { service: Some((&task.service).into()), slot: task.slot.0, task: id.0, ..series(sample) })
     });
     let problem = view.pids.is_none().then(|| "cannot ask its Docker Engine which containers run".to_owned());
     Frame {
-        gateway_metrics: String::new(),
         series: kernel::of_node(root).map(series).into_iter().chain(tasks).collect(),
         problems: Vec::from_iter(problem),
+        ..Frame::default()
     }
+}
+
+fn lacks_memory_cgroup(view: &View) -> bool {
+    view.engine.as_ref().is_some_and(|engine| engine.features.contains(proto::node::FEATURE_NO_MEMORY_CGROUP))
 }

@@ -41,7 +41,7 @@ use crate::log_streams::LogStreams;
 use crate::reporter::Reporter;
 use crate::runtime::ContainerRuntime;
 use crate::runtime::docker::DockerRuntime;
-use crate::session::Session;
+use crate::session::{Session, status_file};
 use crate::streams::{StreamRequest, Streams};
 use crate::view::View;
 use crate::worker::{self, Parts};
@@ -116,12 +116,16 @@ async fn run_with(
     let reporter = Reporter::default();
 
     let network = network::start(&node, &config, &mut tasks)?;
-    let conditions = node.start_conditions(&network, &mut tasks);
+    let conditions = node.start_conditions(&config, &network, &mut tasks);
     let (history, streams) = node.start_streams(&config, &mut tasks);
     node.start_image_collection(&config, &mut tasks);
     let (inventory_tx, inventory) = watch::channel(None);
     tasks.spawn("data watch", crate::data_watch::run(Arc::clone(&node.runtime), node.sets.clone(), inventory_tx));
+    let (status_tx, status) = watch::channel("it is connecting".to_owned());
+    tasks.spawn("session file", status_file::keep(config.data_dir.clone(), status));
     let session = Session {
+        status: status_tx,
+        tasks_to_hand_over: config.shutdown.tasks_left.clone(),
         link: node.link.clone(),
         node: id,
         labels: config.labels,
@@ -191,7 +195,12 @@ async fn open_link(
 
 impl Node {
     /// Combines what the worker, the network and the host checks find into the conditions that the session reports.
-    fn start_conditions(&self, network: &Network, tasks: &mut Tasks) -> watch::Receiver<NodeConditions> {
+    fn start_conditions(
+        &self,
+        config: &Config,
+        network: &Network,
+        tasks: &mut Tasks,
+    ) -> watch::Receiver<NodeConditions> {
         let (problems_tx, problems) = watch::channel(Default::default());
         let (conditions_tx, conditions) = watch::channel(NodeConditions::default());
         if self.mode == Mode::Host {
@@ -201,7 +210,8 @@ impl Node {
             );
         }
         let (status, firewall) = (network.status.clone(), network.firewall_problem.clone());
-        tasks.spawn("conditions", conditions::keep(self.views.clone(), status, firewall, problems, conditions_tx));
+        let (views, shutting_down) = (self.views.clone(), config.shutdown.begun.subscribe());
+        tasks.spawn("conditions", conditions::keep(views, status, firewall, problems, shutting_down, conditions_tx));
         conditions
     }
 
@@ -215,6 +225,7 @@ impl Node {
         let streams = Streams {
             sampler,
             data_dir: config.data_dir.clone(),
+            wireguard_port: config.advertised.wireguard_port,
             runtime: Arc::clone(&self.runtime),
             link: self.link.clone(),
             sets: self.sets.clone(),

@@ -9,13 +9,14 @@
 
 use agent_dataplane::fence::{self, Fence};
 use agent_dataplane::protocol::DataplaneStatus;
+use agent_dataplane::publish::publish;
 use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::endpoint::{Deregistrations, EndpointChanges, EndpointTable};
 use proto::hello::{ENDPOINT_CHANGES, HelloProblem, accept, has_feature, hello};
 use proto::id::{NodeId, TaskId};
 use proto::inventory::Inventory;
 use proto::limits::HEARTBEAT_MS;
-use proto::node::NodeConditions;
+use proto::node::{CONNECTED, NodeConditions};
 use proto::peer::{explain_status, usable_addresses};
 use proto::revision::{Epoch, Revision, Time};
 use proto::v1;
@@ -42,6 +43,7 @@ use pace::{Beat, Pace};
 mod intake;
 mod inventory;
 pub mod pace;
+pub mod status_file;
 
 use crate::link::Link;
 
@@ -102,6 +104,10 @@ pub struct Session {
     pub advertised: watch::Receiver<Advertised>,
     /// `HOST:PORT` of the servers. The route to them decides which of this host's addresses other nodes use.
     pub servers: Vec<String>,
+    /// `CONNECTED`, or why the last session ended.
+    pub status: watch::Sender<String>,
+    /// What the leader last said about a shutdown.
+    pub tasks_to_hand_over: watch::Sender<Option<u32>>,
 }
 
 /// The inputs of the node's fingerprint that can change while the agent runs.
@@ -125,6 +131,9 @@ impl Session {
                 ended = self.hold(intake) => ended,
                 () = stop.cancelled() => return,
             };
+            // A server that holds the node back has accepted its certificate.
+            let is_held = matches!(ended, SessionError::Held { .. });
+            publish(&self.status, if is_held { CONNECTED.to_owned() } else { ended.to_string() });
             self.reporter.lock().put_back();
             self.logs.close_all();
             if begun.elapsed() > RECONNECT_MAX {
@@ -196,6 +205,7 @@ impl Session {
                 accept(&mine, &welcome.hello.unwrap_or_default())?;
                 self.deregistrations.send_replace(keeps_track.then(Deregistrations::new));
                 tracing::info!(session = welcome.session, "session begun");
+                publish(&self.status, CONNECTED.to_owned());
                 Ok((incoming, takes_inventory))
             }
             Ok(_) => Err(SessionError::NoWelcome { address: self.link.address() }),
@@ -471,7 +481,8 @@ impl<'a> Connection<'a> {
                     host.offered(offer);
                 }
             }
-            Some(Message::Heartbeat(_) | Message::Welcome(_)) | None => {}
+            Some(Message::Heartbeat(echo)) => publish(&self.session.tasks_to_hand_over, echo.tasks_to_hand_over),
+            Some(Message::Welcome(_)) | None => {}
         }
     }
 

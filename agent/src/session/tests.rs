@@ -110,6 +110,8 @@ async fn begin() -> Test {
     let runtime = Arc::new(crate::runtime::docker::DockerRuntime::new("unix:///nowhere.sock"));
     let reporter = Reporter::default();
     let session = Session {
+        status: watch::Sender::default(),
+        tasks_to_hand_over: watch::Sender::default(),
         advertised: watch::Sender::default().subscribe(),
         dataplane: watch::channel(None).1,
         deregistrations: watch::Sender::default(),

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
+use crate::doctor;
 use crate::history::Sampler;
 use crate::link::Link;
 use crate::runtime::access::ContainerAccess;
@@ -47,6 +48,7 @@ pub struct Streams {
     pub link: Link,
     pub sampler: Sampler,
     pub data_dir: std::path::PathBuf,
+    pub wireguard_port: Option<u16>,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
     pub views: watch::Receiver<View>,
 }
@@ -156,6 +158,19 @@ impl Streams {
                     usage.gateway_metrics = gateway_metrics(&self.data_dir).await.unwrap_or_default();
                 }
                 outputs.send(Output::Usage(usage)).await?;
+            }
+            Some(Action::CheckHost(_)) => {
+                let is_server = !matches!(self.link, Link::Remote(_));
+                let plan = doctor::HostPlan {
+                    is_server,
+                    is_set_up: true,
+                    is_hurried: true,
+                    data_dir: &self.data_dir,
+                    wireguard_port: self.wireguard_port,
+                };
+                let findings = doctor::check(&*self.runtime, &plan).await.iter().map(Into::into).collect();
+                let check = v1::HostCheck { findings, at_unix_ms: proto::peer::now_ms(), ..Default::default() };
+                outputs.send(Output::HostCheck(check)).await?;
             }
             Some(Action::PreviousLogs(request)) => {
                 outputs.send(Output::PreviousLogs(self.sampler.history.previous_logs(request).await)).await?;

@@ -16,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -26,7 +26,7 @@ use super::{Inputs, Outputs, StreamError, problem, volume_archive};
 use crate::runtime::access::ContainerAccess;
 use crate::runtime::{ContainerRuntime, RuntimeError};
 
-const MESSAGE_MAX_BYTES: u64 = 1024;
+const MESSAGE_MAX_CHARS: usize = 1024;
 
 /// The volume that an archive is unpacked into, removed when this is dropped.
 struct Incoming {
@@ -143,19 +143,32 @@ async fn feed(inputs: &mut Inputs, mut stdin: ChildStdin, chunks: mpsc::Sender<B
 }
 
 fn tar(dir: &Path, words: &[&str]) -> Result<Child, StreamError> {
-    let mut tar = Command::new("tar");
+    // tar applies the umask to directories that the archive only implies, and the agent's own is 077.
+    let mut tar = Command::new("sh");
+    tar.args(["-c", r#"umask 022 && exec tar "$@""#, "tar"]).env("LC_ALL", "C");
     tar.args(["--file=-", "--numeric-owner", "--xattrs", "--xattrs-include=*"]).args(words).current_dir(dir);
     tar.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     tar.spawn().map_err(|error| problem(format!("cannot run GNU tar in {}: {error}", dir.display())))
 }
 
 async fn finish(mut tar: Child) -> Result<(), StreamError> {
-    let (mut stderr, mut message) = (tar.stderr.take().ok_or(StreamError::Closed)?, Vec::new());
-    (&mut stderr).take(MESSAGE_MAX_BYTES).read_to_end(&mut message).await?;
-    tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await?;
-    let status = tar.wait().await?;
-    let message = String::from_utf8_lossy(&message).trim().replace('\n', "; ");
-    if status.success() { Ok(()) } else { Err(problem(format!("{message} ({status})"))) }
+    let mut lines = BufReader::new(tar.stderr.take().ok_or(StreamError::Closed)?).split(b'\n');
+    let (mut said, mut lost) = (String::new(), None);
+    while let Some(line) = lines.next_segment().await? {
+        let line: String = String::from_utf8_lossy(&line).chars().take(MESSAGE_MAX_CHARS).collect();
+        if said.len() < MESSAGE_MAX_CHARS {
+            said += &format!("{}{line}", if said.is_empty() { "" } else { "; " });
+        }
+        // For tar this is only a warning. A program without its file capabilities fails much later.
+        if line.contains("Cannot set 'security.capability'") {
+            lost.get_or_insert(line);
+        }
+    }
+    match (tar.wait().await?, lost) {
+        (_, Some(line)) => Err(problem(format!("{line}; the agent needs CAP_SETFCAP, which its unit has since 0.3.0"))),
+        (status, None) if status.success() => Ok(()),
+        (status, None) => Err(problem(format!("{said} ({status})"))),
+    }
 }
 
 async fn sync(dir: PathBuf) -> io::Result<()> {

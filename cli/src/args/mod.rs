@@ -3,7 +3,9 @@
 //! Only parses: `lib.rs` dispatches each command to its module in `command/`.
 
 mod access;
+mod cluster;
 mod dev;
+mod doctor;
 mod gateway;
 mod host;
 mod maintenance;
@@ -23,7 +25,9 @@ use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use crate::name::kind::NameKind;
 
 pub use access::*;
+pub use cluster::*;
 pub use dev::*;
+pub use doctor::*;
 pub use gateway::*;
 pub use host::*;
 pub use maintenance::*;
@@ -147,9 +151,11 @@ pub enum Command {
     Gateway(GatewayArgs),
     /// Choose which servers vote, or remove one
     Server(ServerArgs),
-    /// Make, join or leave a cluster; change its settings or its key
+    /// Make a cluster, add hosts, upgrade them; change its settings or its key
     #[command(name = "cluster")]
     Hosts(ClusterArgs),
+    /// Check the hosts, and say how to fix what is wrong
+    Doctor(DoctorArgs),
     /// Add, choose, list and remove clusters on other hosts
     Context(ContextArgs),
     /// Ask the cluster's DNS

@@ -125,3 +125,14 @@ pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
         _ => Err("write KEY=VALUE".into()),
     }
 }
+
+/// Where the program for other hosts comes from.
+#[derive(Debug, Clone, Default, ClapArgs)]
+pub struct ProgramSource {
+    /// A tarball of a release, or the program itself; repeat it for other architectures [default: this program]
+    #[arg(long, value_name = "FILE|URL")]
+    pub from: Vec<String>,
+    /// The checksum of each --from, in their order [default: from FILE.sha256 or URL.sha256]
+    #[arg(long, value_name = "HEX", requires = "from")]
+    pub sha256: Vec<String>,
+}

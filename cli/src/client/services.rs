@@ -67,6 +67,16 @@ impl Client {
             .await
     }
 
+    /// `None` if the server is too old to check hosts.
+    pub async fn check_hosts(&self) -> Result<Option<v1::CheckHostsResponse>, CallError> {
+        let this = self.clone();
+        let call = async move |_, request| match this.node_history().check_hosts(request).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(tonic::Response::new(None)),
+            answer => answer.map(|response| response.map(Some)),
+        };
+        self.read("checking the hosts", v1::CheckHostsRequest {}, call).await
+    }
+
     /// `None` if the server is too old to know what nodes have.
     pub async fn volumes(&self, project: &str, sizes: bool) -> Result<Option<v1::ListVolumesResponse>, CallError> {
         let request = v1::ListVolumesRequest { project: project.to_owned(), sizes };

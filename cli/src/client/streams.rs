@@ -69,6 +69,7 @@ impl Client {
                 Action::Usage(_)
                 | Action::PreviousLogs(_)
                 | Action::MeasureData(_)
+                | Action::CheckHost(_)
                 | Action::ReadLayer(_)
                 | Action::Import(_)
                 | Action::Pull(_) => Err(Status::invalid_argument("only servers ask that")),

@@ -1,52 +1,49 @@
-//! Starts this host's server and agent, as systemd units or as plain processes. Shared by the host commands.
+//! Configures and starts this host's server and agent, and waits for them. Shared by the host commands.
+//!
+//! If a unit ends at once, its earlier configuration is put back, and nothing new stays enabled.
 
-use crate::args::HostArgs;
-use crate::client::Client;
-use crate::dev::checks;
-use crate::exit::{Exit, Failure};
-use crate::host::layout::{AgentOptions, Layout, Role, ServerLocation};
-use crate::host::processes::{self, StartedProgram};
-use crate::host::{agent_files, saved_flags, units};
-use crate::session::Session;
-use proto::states::NodeState;
-use proto::v1;
-use std::fs::OpenOptions;
-use std::io::Write;
+use std::ffi::OsString;
 use std::net::{IpAddr, UdpSocket};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use proto::ranges::Cidr;
+use proto::states::NodeState;
+use proto::v1;
+
+use crate::args::HostArgs;
+use crate::client::{CallError, Client};
+use crate::dev::checks;
+use crate::exit::{Exit, Failure};
+use crate::host::install::Installation;
+use crate::host::layout::{AgentOptions, Layout, Role, ServerLocation};
+use crate::host::processes::{self, Launch};
+use crate::host::supervisor::{Started, Supervisor};
+use crate::host::units::UnitConfig;
+use crate::host::{agent_files, files, saved_flags, systemd};
+use crate::session::Session;
+
 pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
+/// For each look at a server that is starting.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 const TOKEN_FILE: &str = "join-token";
 
-/// How a host's programs are run.
-pub(super) enum Mode {
-    /// As systemd units.
-    Units,
-    /// As plain processes, with these paths.
-    Processes(Layout),
+/// What a server is started with.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ServerPlan<'a> {
+    pub(super) listen: IpAddr,
+    /// The cluster to join; if empty, the server makes one.
+    pub(super) servers: &'a [String],
+    pub(super) token: Option<&'a str>,
+    pub(super) range: Option<Cidr>,
 }
 
-impl Mode {
-    pub(super) fn layout(&self) -> Layout {
-        match self {
-            Mode::Units => Layout::of_system(),
-            Mode::Processes(layout) => layout.clone(),
-        }
-    }
+pub(super) fn supervisor(session: &Session, dir: Option<&Path>) -> Supervisor {
+    Supervisor::of(dir.map(|dir| session.dir.join(dir)))
 }
 
-pub(super) fn mode(session: &Session, dir: Option<&Path>) -> Mode {
-    match dir {
-        Some(dir) => Mode::Processes(Layout::below(&session.dir.join(dir))),
-        None if Path::new(units::MANAGER).is_dir() => Mode::Units,
-        None => Mode::Processes(Layout::of_system()),
-    }
-}
-
-pub(super) fn agent_options(args: &HostArgs) -> AgentOptions {
+fn agent_options(args: &HostArgs) -> AgentOptions {
     AgentOptions {
         docker: args.docker.clone(),
         name: args.name.clone(),
@@ -60,86 +57,180 @@ pub(super) fn agent_options(args: &HostArgs) -> AgentOptions {
 }
 
 /// The flags for the agent, with those of earlier runs. Ends an agent process that has others, so that it is started anew.
-pub(super) async fn agent_flags(layout: &Layout, args: &HostArgs) -> Result<AgentOptions, Failure> {
-    let earlier = saved_flags::read(layout);
-    let kept = earlier.clone().filter(|_| !args.reset_flags).unwrap_or_default();
-    let flags = saved_flags::merged(agent_options(args), kept, processes::running(layout, Role::Agent).is_some());
-    if earlier.as_ref() != Some(&flags) {
-        processes::end(layout, Role::Agent).await?;
-        saved_flags::write(layout, &flags)
-            .map_err(|e| Failure::refused(format!("cannot write to {}: {e}", layout.agent.display())))?;
+pub(super) async fn agent_flags(host: &Supervisor, args: &HostArgs) -> Result<AgentOptions, Failure> {
+    let earlier = saved_flags::earlier(host)?;
+    let mut kept = earlier.clone().filter(|_| !args.reset_flags).unwrap_or_default();
+    // It was this host's address, and is no longer.
+    kept.advertise_ip.take_if(|ip| saved_flags::listen(host) == Some((*ip).into()) && !is_own((*ip).into()));
+    let flags = saved_flags::merged(agent_options(args), kept, host.has_units || host.pid(Role::Agent).is_some());
+    if !host.has_units && earlier.as_ref() != Some(&flags) {
+        host.stop(Role::Agent).await?;
+        saved_flags::write(&host.layout, &flags)?;
     }
     Ok(flags)
 }
 
-pub(super) async fn check(args: &HostArgs) -> Result<(), Failure> {
-    checks::root("a host's agent", "run it with sudo, or as root")?;
-    checks::network()?;
-    checks::docker(args.docker.as_deref().unwrap_or(checks::DOCKER_DEFAULT)).await
+pub(super) fn check_root() -> Result<(), Failure> {
+    checks::root("a host's agent", "run it with sudo, or as root")
 }
 
-/// Starts a server and its agent, and waits for their node. The server joins `servers`, or makes a cluster if there are
-/// none. Returns the program file.
+pub(super) async fn check(host: &Supervisor, args: &HostArgs) -> Result<(), Failure> {
+    check_root()?;
+    checks::network()?;
+    let of_units =
+        saved_flags::earlier(host)?.filter(|_| host.has_units && !args.reset_flags).and_then(|flags| flags.docker);
+    checks::docker(args.docker.as_deref().or(of_units.as_deref()).unwrap_or(checks::DOCKER_DEFAULT)).await
+}
+
+/// Starts a server and its agent, and waits for their node.
 pub(super) async fn start_both(
     session: &mut Session,
-    host: &HostArgs,
-    listen: IpAddr,
-    servers: &[String],
-    token: Option<&str>,
-) -> Result<PathBuf, Failure> {
-    let (location, words) = (ServerLocation::Here, agent_options(host));
-    let Mode::Processes(layout) = mode(session, host.dir.as_deref()) else {
-        let program = installed()?;
-        processes::write(&units::files(Some(listen), &location, &words, None))?;
-        if !servers.is_empty() {
-            processes::write(&units::server_join_files(servers, token))?;
-        }
-        processes::enable(&units::units(&[Role::Server, Role::Agent]))?;
-        wait_ready(&Layout::of_system()).await?;
-        return Ok(program);
+    host: &Supervisor,
+    args: &HostArgs,
+    plan: ServerPlan<'_>,
+) -> Result<(), Failure> {
+    let (layout, program) = (&host.layout, processes::program()?);
+    processes::make_dirs(layout)?;
+    let flags = agent_flags(host, args).await?;
+    let change = UnitChange::begin(host, &program, |config| {
+        config.set_server(plan.listen, &flags, plan.servers, plan.token);
+        config.set_range(plan.range);
+        config.set_agent(&ServerLocation::Here, &flags, None, args.reset_flags);
+    })?;
+    let server = Launch::new(server_words(host, &flags, plan)?);
+    let steps = async {
+        let mut started = vec![start(session, host, Role::Server, &program, &server).await?];
+        let answers = async || server_answers(layout).await;
+        let answered = host.until(&mut session.terminal, &mut started, READY_WITHIN, answers).await;
+        // The server has read it, if there was one.
+        files::remove(&layout.run.join(TOKEN_FILE))?;
+        answered?;
+        saved_flags::write_listen(layout, plan.listen)?;
+        let agent = Launch::new(layout.agent_words(&ServerLocation::Here, &flags));
+        started.push(start(session, host, Role::Agent, &program, &agent).await?);
+        host.until(&mut session.terminal, &mut started, READY_WITHIN, async || own_node_ready(layout).await).await
     };
-    let program = processes::program()?;
-    processes::make_dirs(&layout)?;
-    let words = agent_flags(&layout, host).await?;
-    let mut server = if servers.is_empty() {
-        layout.server_words(Some(listen))
-    } else {
-        layout.joining_server_words(listen, servers)
+    let outcome = Box::pin(steps).await;
+    change.end(&[Role::Server, Role::Agent], processes::id(layout, Role::Server).is_some(), outcome)
+}
+
+fn server_words(host: &Supervisor, flags: &AgentOptions, plan: ServerPlan<'_>) -> Result<Vec<OsString>, Failure> {
+    let layout = &host.layout;
+    let mut words = match plan.servers {
+        [] => layout.server_words(Some(plan.listen)),
+        servers => layout.joining_server_words(plan.listen, servers),
     };
-    server
-        .extend(words.server_address(listen).into_iter().flat_map(|ip| ["--advertise".into(), ip.to_string().into()]));
-    if let Some(token) = token {
-        server.extend(["--token-file".into(), save_token(&layout.run, token)?.into()]);
+    words.extend(
+        flags.server_address(plan.listen).into_iter().flat_map(|ip| ["--advertise".into(), ip.to_string().into()]),
+    );
+    words.extend(plan.range.into_iter().flat_map(|range| ["--range".into(), range.to_string().into()]));
+    if let Some(token) = plan.token.filter(|_| !host.has_units) {
+        words.extend(["--token-file".into(), save_token(&layout.run, token)?.into()]);
     }
-    let begun = processes::begin(&layout, Role::Server, &program, &server).await?;
-    report_start(session, "server", &begun, &layout, Role::Server);
-    let mut started = vec![(Role::Server, begun)];
-    let answers = async || Client::connect(&layout.api_socket()).await.map(drop).map_err(|e| e.to_string());
-    let answered = processes::until(&layout, &mut started, READY_WITHIN, "waiting for the server", answers).await;
-    // The server has read it, if there was one.
-    let _ = std::fs::remove_file(layout.run.join(TOKEN_FILE));
-    answered?;
-    let begun = processes::begin(&layout, Role::Agent, &program, &layout.agent_words(&location, &words)).await?;
-    report_start(session, "agent", &begun, &layout, Role::Agent);
-    // The server may still end: it binds its socket before it opens its log.
-    started.push((Role::Agent, begun));
-    let ready = async || own_node_ready(&layout).await;
-    processes::until(&layout, &mut started, READY_WITHIN, "waiting for the node", ready).await?;
-    Ok(program)
+    Ok(words)
+}
+
+/// A new configuration of the units, and what was there before. Does nothing on a host without units.
+pub(super) struct UnitChange {
+    earlier: Option<UnitConfig>,
+    were_running: Vec<Role>,
+}
+
+impl UnitChange {
+    /// Installs the program and the units, and writes the configuration.
+    pub(super) fn begin(
+        host: &Supervisor,
+        program: &Path,
+        change: impl FnOnce(&mut UnitConfig),
+    ) -> Result<UnitChange, Failure> {
+        if !host.has_units {
+            return Ok(UnitChange { earlier: None, were_running: Vec::new() });
+        }
+        let were_running =
+            [Role::Server, Role::Agent].into_iter().filter(|role| systemd::state(*role).is_wanted).collect();
+        Installation::of(&host.layout).install(program)?;
+        let earlier = systemd::read_config()?;
+        let mut config = earlier.clone();
+        change(&mut config);
+        systemd::write_config(&config)?;
+        Ok(UnitChange { earlier: Some(earlier), were_running })
+    }
+
+    /// Enables the units, also if a member only has to wait longer for its cluster. Otherwise takes the change back.
+    pub(super) fn end(self, roles: &[Role], is_member: bool, outcome: Result<(), Failure>) -> Result<(), Failure> {
+        let Some(earlier) = self.earlier else { return outcome };
+        let Some(failure) = outcome.clone().err().filter(|failure| failure.exit == Exit::Refused || !is_member) else {
+            return roles.iter().try_for_each(|role| systemd::enable(*role)).and(outcome);
+        };
+        let take_back = || {
+            if self.were_running.is_empty() && !roles.iter().any(|role| systemd::state(*role).is_enabled) {
+                systemd::disable_all()?;
+            }
+            roles.iter().rev().try_for_each(|role| systemd::stop(*role))?;
+            systemd::write_config(&earlier)?;
+            self.were_running.iter().try_for_each(|role| systemd::start(*role))
+        };
+        Err(match take_back() {
+            Ok(()) if self.were_running.is_empty() => failure.lines(["nothing was left running".to_owned()]),
+            Ok(()) => failure.lines(["the units were started again with their earlier configuration".to_owned()]),
+            Err(second) => failure.lines([format!("the units could not be put back: {second}")]),
+        })
+    }
+}
+
+pub(super) async fn start(
+    session: &mut Session,
+    host: &Supervisor,
+    role: Role,
+    program: &Path,
+    launch: &Launch,
+) -> Result<(Role, Started), Failure> {
+    let (started, data) = (host.start(role, program, launch).await?, host.layout.data_dir(role).display());
+    session.terminal.say(&match &started {
+        Started::Process(child) => format!("{}: process {}, data {data}", role.word(), child.id()),
+        Started::Unit { .. } => format!("{}: unit {}, data {data}", role.word(), role.unit()),
+        Started::Runs => format!("{}: runs already", role.word()),
+    });
+    Ok((role, started))
+}
+
+/// A client for one look at this host's server.
+pub(super) async fn impatient_client(layout: &Layout) -> Result<Client, String> {
+    let mut client = Client::connect(&layout.api_socket()).await.map_err(|_| "the server is starting".to_owned())?;
+    client.read_deadline = ANSWER_WITHIN;
+    Ok(client)
+}
+
+/// A server binds its socket before it opens its log, and may still end then.
+pub(super) async fn server_answers(layout: &Layout) -> Result<(), String> {
+    impatient_client(layout).await?.stale_snapshot().await.map(drop).map_err(|_| "the server is starting".to_owned())
 }
 
 async fn own_node_ready(layout: &Layout) -> Result<(), String> {
+    let client = impatient_client(layout).await?;
+    let nodes = match client.snapshot("", 0).await {
+        Ok(snapshot) => snapshot.nodes,
+        Err(error @ CallError::NoQuorum { .. }) => {
+            return Err(format!("this server needs a second one to elect a leader, and {error}; start them"));
+        }
+        Err(error) => return Err(error.to_string()),
+    };
     // No node is ready before it is adopted.
-    let adoption = Client::connect(&layout.api_socket()).await.map_err(|e| e.to_string())?.adoption().await;
-    if adoption.is_ok_and(|a| !a.waiting.is_empty() || a.paused && agent_files::assignments(layout).is_none()) {
+    if client
+        .adoption()
+        .await
+        .is_ok_and(|a| !a.waiting.is_empty() || a.paused && agent_files::assignments(layout).is_none())
+    {
         return Ok(());
     }
-    let client = Client::of_ready_node(&layout.api_socket()).await?;
-    let (nodes, id) =
-        (client.snapshot("", 0).await.map_err(|e| e.to_string())?.nodes, processes::id(layout, Role::Agent));
+    // Until it has reached Docker, a node has not said what it allows and can do.
+    let id = processes::id(layout, Role::Agent);
     let is_own = |info: &v1::NodeInfo| Some(&info.id) == id.as_ref() && !info.engine_version.is_empty();
     let own = nodes.iter().find(|node| node.info.as_ref().is_some_and(is_own)).ok_or("its node has not joined yet")?;
-    if own.state() == Some(NodeState::Down) { Err(own.reason.clone()) } else { Ok(()) }
+    if own.state() == Some(NodeState::Down) {
+        return Err(format!("its node is down: {}", own.reason));
+    }
+    Client::of_ready_node(&layout.api_socket()).await.map(drop)
 }
 
 /// The command that reaches the server of this host. With `--dir` nothing is installed, and the socket is elsewhere.
@@ -152,56 +243,29 @@ pub(super) fn local_ctl(host: &HostArgs, layout: &Layout) -> String {
 
 pub(super) fn save_token(dir: &Path, token: &str) -> Result<PathBuf, Failure> {
     let path = dir.join(TOKEN_FILE);
-    let opened = OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&path);
-    opened
-        .and_then(|mut file| file.write_all(token.as_bytes()))
-        .map_err(|e| Failure::refused(format!("cannot write the join token to {}: {e}", path.display())))?;
-    Ok(path)
+    files::write(&path, token.as_bytes(), 0o600).map(|()| path)
 }
 
-/// Finds the `wherry` binary, and runs the installer if this is an unpacked tarball or the units are missing.
-pub(super) fn installed() -> Result<PathBuf, Failure> {
-    let program = processes::program()?;
-    let is_unpacked = program.with_file_name("install").is_file();
-    if is_unpacked || !Path::new(units::SERVER_UNIT).is_file() {
-        processes::install(&program)?;
+pub(super) fn is_own(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_ok()
+}
+
+/// The address for this host's server: the one that was `given`, the one that it had, or the one that leads `towards`.
+pub(super) fn listen_address(
+    host: &Supervisor,
+    given: Option<IpAddr>,
+    towards: Option<&str>,
+) -> Result<IpAddr, Failure> {
+    if let Some(foreign) = given.filter(|ip| !is_own(*ip)) {
+        return Err(Failure::refused(format!("{foreign} is not an address of this host"))
+            .hint("behind NAT, give --listen the address that `ip address` shows, and --advertise-ip the public one"));
     }
-    Ok(program)
-}
-
-pub(super) fn report_start(session: &mut Session, what: &str, begun: &StartedProgram, layout: &Layout, role: Role) {
-    let words = match begun {
-        StartedProgram::Started(child) => {
-            format!("{what}: process {}, data {}", child.id(), layout.data_dir(role).display())
-        }
-        StartedProgram::Runs => format!("{what}: runs already"),
-    };
-    session.terminal.say(&words);
-}
-
-/// Waits until the node of the systemd-managed agent is ready.
-async fn wait_ready(layout: &Layout) -> Result<(), Failure> {
-    let end = tokio::time::Instant::now() + READY_WITHIN;
-    loop {
-        let Err(why) = own_node_ready(layout).await else { return Ok(()) };
-        if tokio::time::Instant::now() >= end {
-            return Err(Failure::new(
-                Exit::TimedOut,
-                format!("no node is ready after {} s: {why}", READY_WITHIN.as_secs()),
-            )
-            .hint("see `journalctl -u wherry-server -u wherry-agent`"));
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
-
-pub(super) fn default_address(given: Option<IpAddr>) -> Result<IpAddr, Failure> {
     // A reserved documentation address (RFC 5737), so the default route applies.
-    own_address(given, "192.0.2.1:9")
+    own_address(given.or_else(|| saved_flags::listen(host).filter(|ip| is_own(*ip))), towards.unwrap_or("192.0.2.1:9"))
 }
 
 /// The address that was `given`, or else this host's on the route `towards` an address. Sends no packet.
-pub(super) fn own_address(given: Option<IpAddr>, towards: &str) -> Result<IpAddr, Failure> {
+fn own_address(given: Option<IpAddr>, towards: &str) -> Result<IpAddr, Failure> {
     let routed = || {
         let socket = UdpSocket::bind(("0.0.0.0", 0)).ok()?;
         socket.connect(towards).ok()?;

@@ -8,19 +8,19 @@ use proto::assignment::Desired;
 use proto::states::ServerRole;
 
 use super::delete::confirm;
-use super::host_programs::{Mode, mode};
+use super::host_programs::supervisor;
 use crate::args::ClusterLeaveArgs;
 use crate::client::Client;
 use crate::dev::{self, checks};
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{Layout, Role};
-use crate::host::{agent_files, processes, units};
+use crate::host::{agent_files, processes, systemd, units};
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit, Failure> {
     checks::root("leaving a cluster", "run it with sudo, or as root")?;
-    let mode = mode(session, args.dir.as_deref());
-    let layout = mode.layout();
+    let host = supervisor(session, args.dir.as_deref());
+    let layout = host.layout.clone();
     let (node, server) = (processes::id(&layout, Role::Agent), processes::id(&layout, Role::Server));
     if node.is_none() && server.is_none() {
         return Err(Failure::refused(format!("this host is in no cluster: {} has no data", layout.log.display()))
@@ -43,8 +43,8 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
             "of the two servers that are left only one votes; join a third, so that one may be lost".to_owned()
         }));
     }
-    if matches!(mode, Mode::Units) {
-        processes::disable()?;
+    if host.has_units {
+        systemd::disable_all()?;
     }
     for role in [Role::Agent, Role::Server] {
         processes::end(&layout, role).await?;
@@ -53,7 +53,7 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     removed.map_err(|error| Failure::refused(format!("cannot remove this host's containers: {error:#}")))?;
     // Only what is known to be Wherry's: --dir may name a directory that holds other things.
     let of_server = server.iter().flat_map(|_| [layout.key.clone(), layout.server.clone()]);
-    let of_units = units::WRITTEN.iter().filter(|_| matches!(mode, Mode::Units)).map(Into::into);
+    let of_units = units::WRITTEN.iter().filter(|_| host.has_units).map(Into::into);
     for path in of_units.chain(of_server).chain(node.iter().map(|_| layout.agent.clone())) {
         let removed = if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) };
         if let Some(error) = removed.err().filter(|error| error.kind() != ErrorKind::NotFound) {

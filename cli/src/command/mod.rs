@@ -13,6 +13,7 @@ pub mod cp;
 pub mod delete;
 pub mod describe;
 pub mod dns;
+pub mod doctor;
 pub mod drain;
 pub mod events;
 pub mod exec;
@@ -36,12 +37,15 @@ pub mod run;
 pub mod scale;
 pub mod secret;
 pub mod server;
+pub mod set_up;
 pub mod settings;
 mod stored;
 mod submit;
 pub mod take_over;
 pub mod token;
 pub mod top;
+pub mod upgrade;
+mod upgrade_backup;
 pub mod version;
 pub mod volume;
 pub mod wait;
@@ -55,9 +59,13 @@ pub mod dev;
 #[cfg(target_os = "linux")]
 mod host_programs;
 #[cfg(target_os = "linux")]
+pub mod install;
+#[cfg(target_os = "linux")]
 pub mod leave;
 #[cfg(target_os = "linux")]
 pub mod restore;
+#[cfg(target_os = "linux")]
+mod upgrade_host;
 
 #[cfg(test)]
 mod audit_tests;

@@ -10,11 +10,12 @@ use proto::join_token::{JoinToken, TokenKind};
 use proto::v1::Snapshot;
 
 use super::delete::confirm;
-use super::host_programs::{self, Mode};
+use super::host_programs::{self, ServerPlan};
 use crate::args::{ClusterAdoptArgs, RecoveryArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{Layout, Role};
+use crate::host::supervisor::Supervisor;
 use crate::host::{agent_files, processes};
 use crate::session::Session;
 
@@ -23,9 +24,9 @@ const LEADER_WITHIN: Duration = Duration::from_secs(3);
 
 /// Restores `file`, or without one recovers from the server's own data.
 pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs) -> Result<Exit, Failure> {
-    host_programs::check(&args.host).await?;
-    let mode = host_programs::mode(session, args.host.dir.as_deref());
-    let (layout, listen) = (mode.layout(), host_programs::default_address(args.listen)?);
+    let host = host_programs::supervisor(session, args.host.dir.as_deref());
+    host_programs::check(&host, &args.host).await?;
+    let (layout, listen) = (host.layout.clone(), host_programs::listen_address(&host, args.listen, None)?);
     if has_quorum(&layout).await {
         return Err(Failure::refused("this cluster has a leader, and would be split in two")
             .hint("a single server is replaced with `ctl server remove` and `wherry cluster join --reset-server`")
@@ -39,11 +40,17 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
     let mut words: Vec<&OsStr> =
         file.as_ref().map_or(vec!["recover".as_ref()], |file| vec!["restore".as_ref(), file.as_ref()]);
     words.extend(args.new_key.then_some(OsStr::new("--new-key")));
-    prepare_server(session, &mode, &words).await?;
+    prepare_server(session, &host, &words).await?;
     if args.new_key {
         forget_certificate(&layout)?;
     }
-    host_programs::start_both(session, &args.host, listen, &[], None).await?;
+    host_programs::start_both(
+        session,
+        &host,
+        &args.host,
+        ServerPlan { listen, servers: &[], token: None, range: None },
+    )
+    .await?;
     let (client, ctl) = (Client::connect(&layout.api_socket()).await?, host_programs::local_ctl(&args.host, &layout));
     session
         .terminal
@@ -88,29 +95,29 @@ pub(super) fn offer(layout: &Layout, failure: Failure) -> Failure {
 }
 
 /// For `cluster init --adopt`: prepares a server with the id and the ranges of this node's cluster.
-pub(super) async fn rebuild(session: &mut Session, mode: &Mode) -> Result<(), Failure> {
-    let layout = mode.layout();
+pub(super) async fn rebuild(session: &mut Session, host: &Supervisor) -> Result<(), Failure> {
+    let layout = host.layout.clone();
     let known = agent_files::assignments(&layout).zip(agent_files::endpoints(&layout).and_then(|table| table.ranges));
     let (set, ranges) = known.ok_or_else(|| {
         Failure::refused("this host knows no cluster to adopt").hint("run this on a host that was one of its nodes")
     })?;
     let words =
         ["rebuild".to_owned(), set.cluster.to_string(), ranges.containers.to_string(), ranges.services.to_string()];
-    prepare_server(session, mode, &words.each_ref().map(OsStr::new)).await?;
+    prepare_server(session, host, &words.each_ref().map(OsStr::new)).await?;
     forget_certificate(&layout)
 }
 
 /// For `cluster join --reset-server`.
-pub(super) async fn reset(session: &mut Session, mode: &Mode, token: Option<&JoinToken>) -> Result<(), Failure> {
+pub(super) async fn reset(session: &mut Session, host: &Supervisor, token: Option<&JoinToken>) -> Result<(), Failure> {
     if token.is_none_or(|token| token.kind != TokenKind::Server) {
         return Err(
             Failure::usage("--reset-server needs a server's join token").hint("`ctl token create server` makes one")
         );
     }
-    if has_quorum(&mode.layout()).await {
+    if has_quorum(&host.layout).await {
         return Err(Failure::refused("this host's server works").hint("take it out first, with `ctl server remove`"));
     }
-    prepare_server(session, mode, &["reset".as_ref()]).await
+    prepare_server(session, host, &["reset".as_ref()]).await
 }
 
 /// Moves the agent's certificate aside, after the cluster got another authority. Its key and id stay.
@@ -124,12 +131,9 @@ pub(super) fn forget_certificate(layout: &Layout) -> Result<(), Failure> {
     }
 }
 
-async fn prepare_server(session: &mut Session, mode: &Mode, words: &[&OsStr]) -> Result<(), Failure> {
-    let layout = mode.layout();
-    if matches!(mode, Mode::Units) {
-        processes::stop_server_unit()?;
-    }
-    processes::end(&layout, Role::Server).await?;
+async fn prepare_server(session: &mut Session, host: &Supervisor, words: &[&OsStr]) -> Result<(), Failure> {
+    let layout = host.layout.clone();
+    host.stop(Role::Server).await?;
     let said =
         processes::prepare_server(&layout, words).map_err(|failure| failure.hint("this host's server is stopped"))?;
     session.terminal.notes(said.lines());

@@ -31,7 +31,8 @@ pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure>
             _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
         };
     }
-    let (list, problems) = measure(&client, args, &scope).await?;
+    let (list, problems, notes) = measure(&client, args, &scope).await?;
+    session.terminal.notes(notes);
     session.terminal.print(&match format {
         Format::Json => to_json(&list),
         Format::Yaml => to_yaml(&list),
@@ -45,11 +46,11 @@ pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure>
 async fn follow(session: &mut Session, client: &Client, args: &TopArgs, scope: &Scope) -> Result<Exit, Failure> {
     let mut erase = String::new();
     loop {
-        let (list, problems) = measure(client, args, scope).await?;
+        let (list, problems, notes) = measure(client, args, scope).await?;
         let (width, height) = crate::output::window(std::io::stdout());
         let table = usage::table(&list.items, false).render(Some(width));
         let mut lines: Vec<String> =
-            problems.iter().map(|p| cut(p, width)).chain(table.lines().map(str::to_owned)).collect();
+            problems.iter().chain(&notes).map(|p| cut(p, width)).chain(table.lines().map(str::to_owned)).collect();
         if lines.len() >= height {
             let more = lines.split_off(height.saturating_sub(2)).len();
             lines.push(format!("and {more} more; --no-stream prints all"));
@@ -61,7 +62,11 @@ async fn follow(session: &mut Session, client: &Client, args: &TopArgs, scope: &
 }
 
 /// The rows, and what is missing.
-async fn measure(client: &Client, args: &TopArgs, scope: &Scope) -> Result<(List<UsageRow>, Vec<String>), Failure> {
+async fn measure(
+    client: &Client,
+    args: &TopArgs,
+    scope: &Scope,
+) -> Result<(List<UsageRow>, Vec<String>, Vec<String>), Failure> {
     let snapshot = client.snapshot("", 0).await?;
     let (nodes_only, only) = match (args.what.as_deref(), args.name.as_deref()) {
         (Some("nodes" | "node" | "no"), only) => (true, only),
@@ -90,5 +95,5 @@ async fn measure(client: &Client, args: &TopArgs, scope: &Scope) -> Result<(List
     if nodes_only {
         items.sort_by(|a, b| a.name.cmp(&b.name));
     }
-    Ok((List { kind: "UsageList", revision: snapshot.revision, items }, usage.problems))
+    Ok((List { kind: "UsageList", revision: snapshot.revision, items }, usage.problems, usage.notes))
 }

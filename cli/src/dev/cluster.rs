@@ -106,6 +106,7 @@ fn agent_config(config: &DevConfig) -> agent::Config {
         advertised: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
+        shutdown: Default::default(),
     }
 }
 
@@ -178,6 +179,11 @@ impl Cluster {
 /// Removes the containers, network and mounts of a stopped agent, for `ctl cluster leave`.
 pub async fn remove_node(agent_dir: &std::path::Path, docker: &str) -> anyhow::Result<()> {
     Ok(agent::teardown_at(agent_dir, docker).await?)
+}
+
+/// Ends a stopped node's data plane, and removes its rules and routes.
+pub async fn remove_dataplane(agent_dir: &std::path::Path) -> std::io::Result<()> {
+    agent_dataplane::program::remove(&agent_dataplane::protocol::DataplaneDir::open(agent_dir)?).await
 }
 
 /// Removes a stopped cluster's containers, Docker network and mounts, and the given volumes. Idempotent.

@@ -2,9 +2,12 @@
 
 use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
+use proto::node::{CONNECTED, SESSION_FILE};
+use proto::peer::StoredIdentity;
 use serde::de::DeserializeOwned;
 
 use super::layout::Layout;
+use crate::exit::Failure;
 
 pub const ASSIGNMENTS: &str = "assignments.json";
 
@@ -14,6 +17,26 @@ pub fn assignments(layout: &Layout) -> Option<AssignmentSet> {
 
 pub fn endpoints(layout: &Layout) -> Option<EndpointTable> {
     read(layout, "endpoints.json")
+}
+
+pub fn identity(layout: &Layout) -> Option<StoredIdentity> {
+    StoredIdentity::read(&std::fs::read(layout.agent.join("identity.json")).ok()?).ok()
+}
+
+/// Whether a cluster has ever accepted this node. A join that failed leaves only an id and a key.
+pub fn is_node(layout: &Layout) -> bool {
+    identity(layout).is_some() || layout.agent.join(ASSIGNMENTS).exists()
+}
+
+/// Whether the agent has a session, or why not. `None` while it starts, and for agents before 0.3.0.
+pub fn session(layout: &Layout) -> Option<Result<(), String>> {
+    let text = std::fs::read_to_string(layout.agent.join(SESSION_FILE)).ok()?;
+    Some(if text == CONNECTED { Ok(()) } else { Err(text) })
+}
+
+/// Before an agent starts, so that the session of its predecessor is not taken for its own.
+pub fn forget_session(layout: &Layout) -> Result<(), Failure> {
+    super::files::remove(&layout.agent.join(SESSION_FILE))
 }
 
 /// The JSON follows a line that ends with its checksum. `None` if the file is missing or damaged.

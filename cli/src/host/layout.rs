@@ -4,6 +4,9 @@ use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
+/// Where the units expect the program.
+pub const PROGRAM: &str = "/usr/local/bin/wherry";
+
 /// The two programs of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -22,6 +25,10 @@ pub struct Layout {
     pub key: PathBuf,
     /// Directory for log files when running without systemd.
     pub log: PathBuf,
+    /// The installed `wherry`.
+    pub program: PathBuf,
+    /// Directory for the program that the last upgrade replaced.
+    pub earlier: PathBuf,
 }
 
 /// Agent options other than the server address.
@@ -79,6 +86,21 @@ impl Role {
             Role::Agent => "agent",
         }
     }
+
+    /// What messages call it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Role::Server => "server",
+            Role::Agent => "agent",
+        }
+    }
+
+    pub fn unit(self) -> &'static str {
+        match self {
+            Role::Server => "wherry-server",
+            Role::Agent => "wherry-agent",
+        }
+    }
 }
 
 // === impl Layout ===
@@ -92,6 +114,8 @@ impl Layout {
             run: "/run/wherry".into(),
             key: "/etc/wherry/seal.key".into(),
             log: "/var/lib/wherry".into(),
+            program: PROGRAM.into(),
+            earlier: "/usr/local/lib/wherry".into(),
         }
     }
 
@@ -103,11 +127,18 @@ impl Layout {
             run: dir.join("run"),
             key: dir.join("keys/seal.key"),
             log: dir.to_owned(),
+            program: dir.join("bin/wherry"),
+            earlier: dir.join("lib/wherry"),
         }
     }
 
     pub fn api_socket(&self) -> PathBuf {
         self.run.join("api.sock")
+    }
+
+    /// What `cluster upgrade --undo` puts back.
+    pub fn previous_program(&self) -> PathBuf {
+        self.earlier.join("previous/wherry")
     }
 
     pub fn pid_file(&self, role: Role) -> PathBuf {
@@ -165,7 +196,7 @@ impl Layout {
 
 /// The join command to paste on the next host. Passes the token in the environment, where `ps` does not show it.
 pub fn next_line(program: &str, address: &str, token: &str, dir: Option<&str>) -> String {
-    let dir = dir.map(|dir| format!(" --dir {dir}")).unwrap_or_default();
+    let dir = dir.map(|dir| format!(" --dir {}", crate::output::shell_word(dir))).unwrap_or_default();
     format!("WHERRY_TOKEN={token} {program} cluster join {address}{dir} --allow cluster")
 }
 

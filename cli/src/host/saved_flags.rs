@@ -1,25 +1,46 @@
 //! Remembers the agent's flags between runs of `cluster init` and `cluster join`, so that an upgrade by the bare command
-//! does not rename a node or end its encryption.
+//! does not rename a node or end its encryption. Under systemd they are read from the units' configuration.
 
-use std::io;
+use std::net::IpAddr;
 
-use super::layout::{AgentOptions, Layout};
+use super::layout::{AgentOptions, Layout, Role};
+use super::processes::Launch;
+use super::supervisor::Supervisor;
+use super::{files, systemd};
+use crate::exit::Failure;
 
 const FILE: &str = "flags.json";
+const LISTEN_FILE: &str = "listen";
 
 /// `None` on a new host, and on one of the first release.
-pub fn read(layout: &Layout) -> Option<AgentOptions> {
+fn read(layout: &Layout) -> Option<AgentOptions> {
     serde_json::from_slice(&std::fs::read(layout.agent.join(FILE)).ok()?).ok()
 }
 
-pub fn write(layout: &Layout, flags: &AgentOptions) -> io::Result<()> {
-    let beside = layout.agent.join(FILE).with_extension("new");
-    std::fs::write(&beside, serde_json::to_vec(flags)?)?;
-    std::fs::File::open(&beside)?.sync_all()?;
-    std::fs::rename(beside, layout.agent.join(FILE))
+pub fn write(layout: &Layout, flags: &AgentOptions) -> Result<(), Failure> {
+    files::write(&layout.agent.join(FILE), &serde_json::to_vec(flags).unwrap_or_default()[..], 0o600)
 }
 
-/// Fills in what was left out. Permissions and labels are kept only while the agent runs: to stop it and start it without
+/// The address on which this host's server listens, or last did.
+pub fn listen(host: &Supervisor) -> Option<IpAddr> {
+    if host.has_units {
+        return systemd::read_config().ok()?.listen();
+    }
+    let of_running = host.pid(Role::Server).and_then(|pid| Launch::of(pid).value_of("--listen")?.parse().ok());
+    of_running.or_else(|| std::fs::read_to_string(host.layout.agent.join(LISTEN_FILE)).ok()?.parse().ok())
+}
+
+pub fn write_listen(layout: &Layout, listen: IpAddr) -> Result<(), Failure> {
+    files::write(&layout.agent.join(LISTEN_FILE), listen.to_string().as_bytes(), 0o600)
+}
+
+/// The flags that the agent last had.
+pub fn earlier(host: &Supervisor) -> Result<Option<AgentOptions>, Failure> {
+    Ok(if host.has_units { Some(systemd::read_config()?.agent_options()) } else { read(&host.layout) })
+}
+
+/// Fills in what was left out. Without systemd, permissions and labels are kept only while the agent runs:
+/// to stop it and start it without
 /// them is how they have always been taken away.
 pub fn merged(given: AgentOptions, earlier: AgentOptions, is_running: bool) -> AgentOptions {
     let list = |given: Vec<String>, earlier| if given.is_empty() && is_running { earlier } else { given };

@@ -1,117 +1,214 @@
-//! Generates the environment files and drop-ins that configure the packaged systemd units. Pure.
+//! The environment files and drop-ins that configure the systemd units. Pure.
+//!
+//! These files are the only record of a host's flags, so they are read back before they are changed. Lines and flags
+//! that the user has added stay.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::layout::{AgentOptions, Role, ServerLocation};
+use proto::ranges::Cidr;
 
-/// This directory exists if the host runs systemd.
-pub const MANAGER: &str = "/run/systemd/system";
-/// This file exists once the units are installed.
-pub const SERVER_UNIT: &str = "/etc/systemd/system/wherry-server.service";
+use super::layout::{AgentOptions, PROGRAM, Role, ServerLocation};
+use super::unit_words::{quote, split, variable, with_variables};
+
 const SERVER_ENV: &str = "/etc/wherry/server.env";
 const AGENT_ENV: &str = "/etc/wherry/agent.env";
 const TOKEN: &str = "/etc/wherry/token";
 const JOIN: &str = "/etc/systemd/system/wherry-agent.service.d/join.conf";
 const SERVER_JOIN: &str = "/etc/systemd/system/wherry-server.service.d/join.conf";
+const NO_SERVER: &str = "/etc/systemd/system/wherry-server.service.d/no-server.conf";
 /// Every file that this module may generate.
-pub const WRITTEN: [&str; 5] = [SERVER_ENV, AGENT_ENV, TOKEN, JOIN, SERVER_JOIN];
+pub const WRITTEN: [&str; 6] = [SERVER_ENV, AGENT_ENV, TOKEN, JOIN, SERVER_JOIN, NO_SERVER];
 
-/// A configuration file to write, readable by root only.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnitFile {
-    pub path: &'static str,
-    pub content: String,
-    /// An existing file with other content may be overwritten.
-    pub replaced: bool,
+/// The content of those of `WRITTEN` that exist.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UnitConfig(pub BTreeMap<&'static str, String>);
+
+/// The agent's command line in its drop-in.
+#[derive(Debug, Default)]
+struct AgentLine {
+    options: AgentOptions,
+    token_file: Option<String>,
+    /// Flags that the host commands do not have, as they are written.
+    others: Vec<String>,
 }
 
-/// The systemd unit names for `roles`.
-pub fn units(roles: &[Role]) -> Vec<&'static str> {
-    let unit = |role: &Role| match role {
-        Role::Server => "wherry-server",
-        Role::Agent => "wherry-agent",
-    };
-    roles.iter().map(unit).collect()
-}
+impl UnitConfig {
+    fn file(&self, path: &str) -> &str {
+        self.0.get(path).map_or("", String::as_str)
+    }
 
-/// The configuration files for this host's units. `token`: the join token, if the servers are remote.
-pub fn files(
-    listen: Option<IpAddr>,
-    location: &ServerLocation,
-    told: &AgentOptions,
-    token: Option<&str>,
-) -> Vec<UnitFile> {
-    let mut files = Vec::new();
-    if let Some(listen) = listen {
-        let advertise = told.server_address(listen).map(|ip| format!("WHERRY_ADVERTISE={ip}\n")).unwrap_or_default();
-        files.push(UnitFile {
-            path: SERVER_ENV,
-            content: format!("WHERRY_LISTEN={listen}\n{advertise}"),
-            replaced: false,
-        });
+    pub fn listen(&self) -> Option<IpAddr> {
+        variable(self.file(SERVER_ENV), "WHERRY_LISTEN")?.parse().ok()
     }
-    let docker = told.docker.iter().map(|docker| format!("DOCKER_HOST={docker}\n"));
-    let allow = (!told.allow.is_empty()).then(|| format!("WHERRY_ALLOW={}\n", told.allow.join(",")));
-    let deny = (!told.deny.is_empty()).then(|| format!("WHERRY_DENY={}\n", told.deny.join(",")));
-    let environment: String = docker.chain(allow).chain(deny).collect();
-    if !environment.is_empty() {
-        files.push(UnitFile { path: AGENT_ENV, content: environment, replaced: false });
-    }
-    let flags: String = told.node_flags().map(|word| format!(" {word}")).collect();
-    let line = match location {
-        ServerLocation::To(servers) => Some(format!("--join {} --token-file {TOKEN}{flags}", servers.join(","))),
-        ServerLocation::Here if flags.is_empty() => None,
-        ServerLocation::Here => Some(format!("--server-socket /run/wherry/agents.sock{flags}")),
-    };
-    if let Some(line) = line {
-        // The empty `ExecStart=` clears the one from the packaged unit.
-        let content = format!("[Service]\nExecStart=\nExecStart=/usr/local/bin/wherry agent {line}\n");
-        files.push(UnitFile { path: JOIN, content, replaced: false });
-    }
-    if let (ServerLocation::To(_), Some(token)) = (location, token) {
-        files.push(UnitFile { path: TOKEN, content: format!("{token}\n"), replaced: true });
-    }
-    files
-}
 
-/// What a server needs besides `files` to join a cluster instead of making one.
-pub fn server_join_files(servers: &[String], token: Option<&str>) -> Vec<UnitFile> {
-    let line = format!("orchestrator --join {} --token-file {TOKEN}", servers.join(","));
-    let content = format!("[Service]\nExecStart=\nExecStart=/usr/local/bin/wherry {line}\n");
-    let token = token.map(|token| UnitFile { path: TOKEN, content: format!("{token}\n"), replaced: true });
-    [UnitFile { path: SERVER_JOIN, content, replaced: true }].into_iter().chain(token).collect()
-}
+    /// A data directory that the user has chosen.
+    pub fn data_dir(&self, role: Role) -> Option<String> {
+        variable(self.file(if role == Role::Server { SERVER_ENV } else { AGENT_ENV }), "WHERRY_DATA_DIR")
+    }
 
-/// Whether the agent's unit has been set up with this one word for `--allow`.
-pub fn allows_only(word: &str) -> bool {
-    let environment = std::fs::read_to_string(AGENT_ENV).unwrap_or_default();
-    environment.lines().any(|line| line.strip_prefix("WHERRY_ALLOW=") == Some(word))
+    pub fn agent_options(&self) -> AgentOptions {
+        self.agent_line().options
+    }
+
+    fn agent_line(&self) -> AgentLine {
+        let list = |words: String| Vec::from_iter(words.split(',').map(str::to_owned));
+        let (set, mut line) = (|name| variable(self.file(AGENT_ENV), name), AgentLine::default());
+        let unfolded = self.file(JOIN).replace("\\\n", " ");
+        let command = unfolded.lines().rev().find_map(|line| line.trim_start().strip_prefix("ExecStart="));
+        let mut words = split(command.unwrap_or_default()).into_iter().skip(2);
+        let options = &mut line.options;
+        while let Some((written, word)) = words.next() {
+            let (flag, inline) = word.split_once('=').map_or((&*word, None), |(flag, value)| (flag, Some(value)));
+            let mut value = || inline.map(str::to_owned).or_else(|| Some(words.next()?.1));
+            match flag {
+                "--join" | "--server-socket" => drop(value()),
+                "--token-file" => line.token_file = value(),
+                "--docker" => options.docker = value(),
+                "--allow" => options.allow.extend(value().into_iter().flat_map(list)),
+                "--deny" => options.deny.extend(value().into_iter().flat_map(list)),
+                "--label" => options.labels.extend(value()),
+                "--name" => options.name = value(),
+                "--advertise-ip" => options.advertise_ip = value().and_then(|ip| ip.parse().ok()),
+                "--wireguard-port" => options.wireguard_port = value().and_then(|port| port.parse().ok()),
+                "--encrypt" => options.encrypt = true,
+                _ => line.others.push(written.to_owned()),
+            }
+        }
+        // As for the agent itself, a flag wins over its variable.
+        options.docker = options.docker.take().or_else(|| set("DOCKER_HOST"));
+        for (words, name) in [(&mut options.allow, "WHERRY_ALLOW"), (&mut options.deny, "WHERRY_DENY")] {
+            if words.is_empty() {
+                *words = set(name).map(list).unwrap_or_default();
+            }
+        }
+        line
+    }
+
+    /// With `reset`, flags that the user has added to the drop-in go too.
+    pub fn set_agent(&mut self, location: &ServerLocation, told: &AgentOptions, token: Option<&str>, reset: bool) {
+        let earlier = if reset { AgentLine::default() } else { self.agent_line() };
+        let list = |words: &[String]| (!words.is_empty()).then(|| words.join(","));
+        let variables = [
+            ("DOCKER_HOST", told.docker.clone()),
+            ("WHERRY_ALLOW", list(&told.allow)),
+            ("WHERRY_DENY", list(&told.deny)),
+        ];
+        self.set_variables(AGENT_ENV, &variables);
+        let words = match location {
+            ServerLocation::Here => vec!["--server-socket".to_owned(), "/run/wherry/agents.sock".to_owned()],
+            ServerLocation::To(servers) => {
+                self.set_token(token);
+                let file = earlier.token_file.filter(|_| token.is_none()).unwrap_or_else(|| TOKEN.to_owned());
+                vec!["--join".to_owned(), servers.join(","), "--token-file".to_owned(), file]
+            }
+        };
+        let words = words.into_iter().chain(told.node_flags()).map(|word| quote(&word)).chain(earlier.others);
+        self.set_command(JOIN, &format!("agent {}", Vec::from_iter(words).join(" ")));
+    }
+
+    /// The server joins `servers`, or founds a cluster if there are none.
+    pub fn set_server(&mut self, listen: IpAddr, told: &AgentOptions, servers: &[String], token: Option<&str>) {
+        let mut variables = vec![("WHERRY_LISTEN", Some(listen.to_string()))];
+        // One that the user has set stays, for as long as the address does.
+        if told.server_address(listen).is_some() || self.listen().is_some_and(|earlier| earlier != listen) {
+            variables.push(("WHERRY_ADVERTISE", told.server_address(listen).map(|ip| ip.to_string())));
+        }
+        self.set_variables(SERVER_ENV, &variables);
+        self.0.remove(NO_SERVER);
+        if !servers.is_empty() {
+            self.set_token(token);
+            self.set_command(
+                SERVER_JOIN,
+                &format!("orchestrator --join {} --token-file {TOKEN}", quote(&servers.join(","))),
+            );
+        }
+    }
+
+    pub fn set_range(&mut self, range: Option<Cidr>) {
+        if let Some(range) = range {
+            self.set_variables(SERVER_ENV, &[("WHERRY_RANGE", Some(range.to_string()))]);
+        }
+    }
+
+    /// For a host that is only a node, where the server's unit would found a second, empty cluster.
+    pub fn forbid_server(&mut self) {
+        let text = "# This host is only a node. `wherry cluster join` with a server's token removes this file.\n\
+                    [Unit]\nConditionPathExists=/var/lib/wherry/server/server-id\n";
+        if self.data_dir(Role::Server).is_none() {
+            self.0.insert(NO_SERVER, text.to_owned());
+        }
+    }
+
+    fn set_token(&mut self, token: Option<&str>) {
+        self.0.extend(token.map(|token| (TOKEN, format!("{token}\n"))));
+    }
+
+    fn set_variables(&mut self, path: &'static str, variables: &[(&str, Option<String>)]) {
+        let text = with_variables(self.file(path), variables);
+        _ = if text.is_empty() { self.0.remove(path) } else { self.0.insert(path, text) };
+    }
+
+    fn set_command(&mut self, path: &'static str, words: &str) {
+        let unfolded = self.file(path).replace("\\\n", " ");
+        let mut lines = Vec::from_iter(unfolded.lines().filter(|line| !line.trim_start().starts_with("ExecStart=")));
+        if lines.iter().rfind(|line| line.starts_with('[')) != Some(&"[Service]") {
+            lines.push("[Service]");
+        }
+        // The empty `ExecStart=` clears the one of the unit itself.
+        self.0.insert(path, format!("{}\nExecStart=\nExecStart={PROGRAM} {words}\n", lines.join("\n")));
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_first_host_says_where_it_listens_and_nothing_else() {
-        let files = files("10.0.0.1".parse().ok(), &ServerLocation::Here, &AgentOptions::default(), None);
-        assert_eq!(files, [UnitFile { path: SERVER_ENV, content: "WHERRY_LISTEN=10.0.0.1\n".into(), replaced: false }]);
-        assert_eq!(units(&[Role::Server, Role::Agent]), ["wherry-server", "wherry-agent"]);
+    fn there() -> ServerLocation {
+        ServerLocation::To(vec!["10.0.0.1:7421".into()])
     }
 
     #[test]
-    fn the_next_host_has_a_token_in_a_file_and_not_on_a_command_line() {
-        let told =
-            AgentOptions { allow: vec!["host-paths".into()], labels: vec!["a=b".into()], ..AgentOptions::default() };
-        let files = files(None, &ServerLocation::To(vec!["10.0.0.1:7421".into()]), &told, Some("wherry-agent-x"));
-        let of = |path: &str| files.iter().find(|f| f.path == path).map(|f| f.content.as_str()).unwrap_or_default();
-        assert_eq!(of(AGENT_ENV), "WHERRY_ALLOW=host-paths\n");
+    fn the_token_is_in_a_file_and_all_flags_are_read_back() {
+        let told = AgentOptions {
+            docker: Some("unix:///a b.sock".into()),
+            allow: vec!["host-paths".into(), "devices".into()],
+            deny: vec!["privileged".into()],
+            labels: vec!["a=b c".into(), "--name=x".into()],
+            name: Some("n".into()),
+            advertise_ip: "192.0.2.1".parse().ok(),
+            encrypt: true,
+            wireguard_port: Some(5000),
+        };
+        let mut config = UnitConfig::default();
+        config.set_agent(&there(), &told, Some("wherry-agent-x"), false);
+        assert_eq!(config.agent_options(), told);
+        assert_eq!(config.file(TOKEN), "wherry-agent-x\n");
+        assert!(!config.file(JOIN).contains("wherry-agent-x") && config.file(SERVER_ENV).is_empty());
+    }
+
+    #[test]
+    fn what_the_user_has_added_stays() {
+        let drop_in = "[Service]\nNice=1\nExecStart=\nExecStart=/usr/local/bin/wherry agent --join old:7421 \\\n\
+                       --token-file /root/t --data-dir ${D} --label=a=b --encrypt\n";
+        let mut config = UnitConfig([(JOIN, drop_in.to_owned()), (AGENT_ENV, "D=/srv\n".to_owned())].into());
+        config.set_agent(&there(), &config.agent_options(), None, false);
         assert_eq!(
-            of(JOIN),
-            "[Service]\nExecStart=\nExecStart=/usr/local/bin/wherry agent --join 10.0.0.1:7421 --token-file \
-             /etc/wherry/token --label a=b\n"
+            config.file(JOIN),
+            "[Service]\nNice=1\nExecStart=\nExecStart=/usr/local/bin/wherry agent --join 10.0.0.1:7421 \
+             --token-file /root/t --label a=b --encrypt --data-dir ${D}\n"
         );
-        assert_eq!(of(TOKEN), "wherry-agent-x\n");
-        assert!(of(SERVER_ENV).is_empty());
+        assert_eq!(config.file(AGENT_ENV), "D=/srv\n");
+    }
+
+    #[test]
+    fn a_new_address_replaces_the_one_that_was_advertised() {
+        let mut config =
+            UnitConfig([(SERVER_ENV, "WHERRY_LISTEN=10.0.0.1\nWHERRY_ADVERTISE=192.0.2.1\nKEY=1\n".to_owned())].into());
+        config.forbid_server();
+        config.set_server([10, 0, 0, 1].into(), &AgentOptions::default(), &[], None);
+        assert!(config.file(SERVER_ENV).contains("192.0.2.1") && config.file(NO_SERVER).is_empty());
+        config.set_server([10, 0, 0, 2].into(), &AgentOptions::default(), &[], None);
+        assert_eq!(config.file(SERVER_ENV), "KEY=1\nWHERRY_LISTEN=10.0.0.2\n");
     }
 }

@@ -132,7 +132,7 @@ pub fn second_holder(state: &State, project: &ProjectName, manifest: &Manifest, 
 }
 
 fn is_fit(node: &Node) -> bool {
-    !node.draining && node.conditions.disk_problem.is_empty()
+    !node.draining && !node.is_shutting_down() && node.conditions.disk_problem.is_empty()
 }
 
 /// The nodes that can send a layer of this project, each with an artifact that it has the layer from.

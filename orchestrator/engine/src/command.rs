@@ -21,7 +21,7 @@ use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS,
     SLOT_VOLUMES, WIREGUARD,
 };
-use super::state::versions::{RECOVERY, SHIPPING};
+use super::state::versions::{RECOVERY, SHIPPING, SHUTDOWNS};
 
 /// A command with the time it was accepted at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -260,6 +260,7 @@ impl Command {
                 ..
             } => INVENTORIES,
             Command::ReportConditions { conditions, .. } if !conditions.kept_volumes.is_empty() => INVENTORIES,
+            Command::ReportConditions { conditions, .. } if conditions.shutting_down => SHUTDOWNS,
             Command::ChangeArtifact { .. } | Command::ChangeSettings { .. } => SHIPPING,
             Command::RegisterNode { info } if !info.routes.is_empty() => SHIPPING,
             Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,

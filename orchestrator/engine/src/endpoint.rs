@@ -109,7 +109,8 @@ impl EndpointProjection {
 /// The nodes that differ in what the table shows. A node's record also changes with each task that it gets.
 fn changed_nodes<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = NodeId> {
     State::nodes_changed(before, after).filter_map(|versions| {
-        let [old, new] = versions.map(|node| node.map(|node| (&node.info, node.is_up(), node.network)));
+        let [old, new] =
+            versions.map(|node| node.map(|node| (&node.info, node.is_up(), node.is_shutting_down(), node.network)));
         old.or(new).filter(|_| old != new).map(|(info, ..)| info.id)
     })
 }
@@ -121,10 +122,12 @@ fn replace<T: PartialEq>(place: &mut T, value: T) -> bool {
 
 fn entry(state: &State, service: &Service, internal: &BTreeSet<String>) -> ServiceEndpoints {
     let serves = |t: &Task| t.desired == Desired::Run && t.status.is_ready() && is_on_live_node(state, t);
-    let is_served = state.tasks_of(&service.key).any(|t| serves(t));
+    let serving = || state.tasks_of(&service.key).filter(|t| serves(t));
+    let is_served = serving().next().is_some();
+    let stays_served = serving().any(|t| !state.is_node_shutting_down(t.node));
     ServiceEndpoints {
         ports: named_ports(service),
-        endpoints: state.tasks_of(&service.key).filter_map(|t| endpoint(state, t, is_served)).collect(),
+        endpoints: state.tasks_of(&service.key).filter_map(|t| endpoint(state, t, is_served, stays_served)).collect(),
         aliases: networks::aliases(service),
         links: service.spec.links.clone(),
         network: network(state, service, internal),
@@ -170,8 +173,8 @@ fn is_on_live_node(state: &State, task: &Task) -> bool {
     state.node(task.node).is_some_and(|n| n.is_up())
 }
 
-/// `is_served`: a task of its service that is to go on is ready.
-fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
+/// `is_served`: a task of its service that is to go on is ready. `stays_served`: and its host is not shutting down.
+fn endpoint(state: &State, task: &Task, is_served: bool, stays_served: bool) -> Option<Endpoint> {
     let is_on_live_node = is_on_live_node(state, task);
     // What is only prepared has nobody at its address, under no name.
     // Without a network nobody can reach its address.
@@ -184,6 +187,8 @@ fn endpoint(state: &State, task: &Task, is_served: bool) -> Option<Endpoint> {
         // Nobody takes over: it answers for as long as it can.
         Desired::Stop if task.drain_ms == 0 && !is_served && task.status.is_ready() => EndpointState::Ready,
         Desired::Stop => EndpointState::Draining,
+        // Also a task that cannot move gets no more connections, before Docker stops it.
+        Desired::Run if stays_served && state.is_node_shutting_down(task.node) => EndpointState::Draining,
         Desired::Run if task.status.is_ready() => EndpointState::Ready,
         Desired::Run if task.status.phase == Phase::Running => EndpointState::Running,
         Desired::Prepare | Desired::Run => EndpointState::Starting,

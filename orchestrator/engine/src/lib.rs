@@ -43,6 +43,7 @@ pub mod reason;
 pub mod rebalance;
 pub mod reconcile;
 pub mod routes;
+pub mod shutdown;
 pub mod slot_set;
 pub mod state;
 pub mod words;
@@ -57,6 +58,6 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::{
-    FAILOVER, FIRST_RELEASE, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, SHIPPING, SLOT_VOLUMES, STATE_VERSION,
-    State, WIREGUARD,
+    FAILOVER, FIRST_RELEASE, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, SHIPPING, SHUTDOWNS, SLOT_VOLUMES,
+    STATE_VERSION, State, WIREGUARD,
 };

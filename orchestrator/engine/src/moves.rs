@@ -15,7 +15,9 @@ use crate::state::State;
 /// Why the task is to be replaced on another node; `None` if it need not be, or cannot.
 pub fn cause(state: &State, service: &Service, task: &Task) -> Option<Reason> {
     let node = state.node(task.node)?;
-    let reason = if node.draining {
+    let reason = if node.is_shutting_down() {
+        Reason::HostShuttingDown { node: task.node }
+    } else if node.draining {
         Reason::NodeDraining { node: task.node }
     } else if !node.conditions.disk_problem.is_empty() && !task.is_satisfied() {
         Reason::DiskFull { node: task.node }

@@ -9,7 +9,7 @@ use std::fmt;
 use super::failover::BRAKE_MS;
 use super::model::StopFirst;
 use super::state::State;
-use super::state::versions::{FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SLOT_VOLUMES};
+use super::state::versions::{FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SHUTDOWNS, SLOT_VOLUMES};
 use super::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,6 +107,10 @@ pub enum Reason {
     NodeDraining {
         node: NodeId,
     },
+    /// The host of the task's node is shutting down.
+    HostShuttingDown {
+        node: NodeId,
+    },
     /// The task does not serve, and the disk of its node is full.
     DiskFull {
         node: NodeId,
@@ -149,6 +153,7 @@ impl Reason {
             Reason::Prepares { because: StopFirst::SlotVolume { .. } } => SLOT_VOLUMES,
             Reason::Prepares { because: StopFirst::HostPath { .. } } => HOST_PATHS,
             Reason::ServiceStopped | Reason::OneOffExpired => LIFECYCLE,
+            Reason::HostShuttingDown { .. } => SHUTDOWNS,
             Reason::Prepares { because: StopFirst::Fenced }
             | Reason::ManySilent { .. }
             | Reason::StillSilent
@@ -177,6 +182,7 @@ impl Reason {
             Reason::NodeLost { node }
             | Reason::NodeCameBack { node }
             | Reason::NodeDraining { node }
+            | Reason::HostShuttingDown { node }
             | Reason::DiskFull { node } => self.to_string().replace(&node.to_string(), &state.node_name(*node)),
             _ => self.to_string(),
         }
@@ -216,6 +222,7 @@ impl Reason {
             Reason::OthersAnswer => "others-answer",
             Reason::FenceExpired { .. } => "fence-expired",
             Reason::NodeDraining { .. } => "node-draining",
+            Reason::HostShuttingDown { .. } => "host-shutting-down",
             Reason::DiskFull { .. } => "disk-full",
             Reason::Rebalancing => "rebalancing",
             Reason::MoveFailed => "move-failed",
@@ -281,6 +288,7 @@ impl fmt::Display for Reason {
                 write!(f, "its lease of {} has expired, so its node has killed it", span(*ms))
             }
             Reason::NodeDraining { node } => write!(f, "{node} is being drained"),
+            Reason::HostShuttingDown { node } => write!(f, "{node} is shutting down"),
             Reason::DiskFull { node } => write!(f, "the disk of {node} is full"),
             Reason::Rebalancing => write!(f, "tasks are spread evenly over the nodes"),
             Reason::MoveFailed => write!(f, "it cannot run on the node it was to move to"),

@@ -31,7 +31,9 @@ pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {
             *balance.totals.entry(node).or_default() += count;
         }
     }
-    let open = state.nodes().filter(|n| usable(n).is_ok() && !n.draining && only.is_none_or(|id| id == n.info.id));
+    let open = state
+        .nodes()
+        .filter(|n| usable(n).is_ok() && !n.draining && !n.is_shutting_down() && only.is_none_or(|id| id == n.info.id));
     balance.targets = open.map(|node| (balance.total(node.info.id), node.info.id)).collect();
     let coupled = sharing_a_network_namespace(state);
     let is_free = |s: &Service| {

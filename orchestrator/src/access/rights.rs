@@ -173,6 +173,7 @@ calls! {
         GetUsage             No  No  Yes Own Own No  Leader       GetUsageRequest         |r| Filter(&mut r.project);
         GetPreviousLogs      No  No  Yes Own Own No  Leader       GetPreviousLogsRequest  |r| projects(&r.targets);
         ListVolumes          No  No  Yes Own Own No  Leader       ListVolumesRequest      |r| Filter(&mut r.project);
+        CheckHosts           No  No  Yes No  No  No  Leader       CheckHostsRequest       |_| Nothing;
     }
     "wherry.v1.Recovery" {
         Backup               No  No  Yes No  No  No  LeaderWatch  BackupRequest           |_| Nothing;

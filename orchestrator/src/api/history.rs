@@ -1,6 +1,8 @@
 //! The gRPC service `History`: asks all nodes and joins their answers.
 
 use futures_util::{Stream, StreamExt, stream};
+use proto::finding::clock_offset_ms;
+use proto::peer::now_ms;
 use proto::streams::{Action, Output};
 use proto::v1;
 use proto::v1::history_server::History;
@@ -25,6 +27,7 @@ impl History for Api {
                 Ok(Output::Usage(usage)) => {
                     let named = |series| v1::UsageSeries { node: node.info.id.to_string(), ..series };
                     all.series.extend(usage.series.into_iter().map(named));
+                    all.notes.extend(usage.notes.iter().map(|note| format!("node {}: {note}", node.info.hostname)));
                     usage.problems
                 }
                 other => Vec::from_iter(other.err()),
@@ -38,6 +41,20 @@ impl History for Api {
         let request = admit(request)?;
         self.read_barrier().await?;
         Ok(Response::new(self.volumes(request).await))
+    }
+
+    async fn check_hosts(&self, request: Request<v1::CheckHostsRequest>) -> Answer<v1::CheckHostsResponse> {
+        let (action, before) = (Action::CheckHost(admit(request)?), now_ms());
+        let hosts = self.ask_nodes(action).map(|(node, answer)| {
+            let check = match answer {
+                Ok(Output::HostCheck(check)) => {
+                    v1::HostCheck { clock_offset_ms: clock_offset_ms(check.at_unix_ms, before, now_ms()), ..check }
+                }
+                other => v1::HostCheck { problem: other.err().unwrap_or_default(), ..Default::default() },
+            };
+            v1::HostCheck { node: node.info.id.to_string(), ..check }
+        });
+        Ok(Response::new(v1::CheckHostsResponse { hosts: hosts.collect().await }))
     }
 
     async fn get_previous_logs(

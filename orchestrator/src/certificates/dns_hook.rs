@@ -9,6 +9,8 @@ use std::time::Duration;
 use super::Failure;
 
 const FILE: &str = "acme-dns-hook";
+/// The hook's home under systemd, for its credentials and caches. The server's unit hides root's own.
+const HOME: &str = "acme-dns-hook.d";
 const DONE_WITHIN: Duration = Duration::from_secs(600);
 
 pub(super) fn check(data_dir: &Path) -> Result<(), Failure> {
@@ -19,7 +21,15 @@ pub(super) fn check(data_dir: &Path) -> Result<(), Failure> {
 
 /// `verb` is `present` or `cleanup`. Its output may hold credentials, and goes only to the server's own log.
 pub(super) async fn run(data_dir: &Path, verb: &str, name: &str, value: &str) -> Result<(), Failure> {
+    let cannot = |error: std::io::Error| Failure::from(format!("cannot make the directory {HOME}: {error}"));
+    let data_dir = std::path::absolute(data_dir).map_err(cannot)?;
+    let home = data_dir.join(HOME);
+    tokio::fs::DirBuilder::new().recursive(true).mode(0o700).create(&home).await.map_err(cannot)?;
     let mut command = tokio::process::Command::new(data_dir.join(FILE));
+    // Without systemd, the hook keeps the home in which its tools already have their credentials.
+    if std::env::var_os("HOME").is_none_or(|home| std::fs::read_dir(home).is_err()) {
+        command.env("HOME", &home);
+    }
     command.args([verb, &format!("_acme-challenge.{}.", name.trim_start_matches("*.")), value]);
     command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).kill_on_drop(true);
     let why = match tokio::time::timeout(DONE_WITHIN, command.status()).await {

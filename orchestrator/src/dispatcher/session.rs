@@ -28,7 +28,9 @@ use super::deregistration::DrainingTasks;
 use super::projections::{Projections, SharedTable};
 use super::{Inner, Line};
 use crate::access::{self, Caller};
-use crate::engine::{Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, State, WIREGUARD};
+use crate::engine::{
+    Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, SHUTDOWNS, State, WIREGUARD,
+};
 use crate::enrolment;
 use crate::leader::LeaseEvent;
 use crate::raft::{Applied, ProposeError};
@@ -302,8 +304,9 @@ impl Session {
         if self.dispatcher.end_session(self.node, self.id) {
             tracing::info!(node = %self.node, session = self.id.0, "agent disconnected");
             self.dispatcher.loaded().remove(&self.node);
-            // The grace is for an agent that restarts; a revoked one will not be back.
-            if !self.dispatcher.state.borrow().is_node_revoked(self.node) {
+            // The grace is for an agent that restarts while its containers run on.
+            let state = self.dispatcher.state.borrow().clone();
+            if !state.is_node_revoked(self.node) && !state.is_node_shutting_down(self.node) {
                 let _ = self.dispatcher.leases.send(LeaseEvent::Closed(self.node));
             }
         }
@@ -323,7 +326,10 @@ impl Session {
                     tracing::warn!(node = %self.node, "the agent missed an assignment or endpoint update; resending");
                     self.news.notify_one();
                 }
-                self.send(ToAgent::Heartbeat(v1::HeartbeatEcho { number: beat.number })).await;
+                let state = self.dispatcher.state.borrow().clone();
+                let left = crate::engine::shutdown::tasks_to_hand_over(&state, self.node);
+                let tasks_to_hand_over = left.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+                self.send(ToAgent::Heartbeat(v1::HeartbeatEcho { number: beat.number, tasks_to_hand_over })).await;
                 return Ok(());
             }
             FromAgent::LoadedEndpoints(revision) => {
@@ -397,6 +403,7 @@ impl Session {
         if !self.dispatcher.state.borrow().has_inventories() {
             conditions.kept_volumes.clear();
         }
+        conditions.shutting_down &= self.dispatcher.state.borrow().version() >= SHUTDOWNS;
         if self.propose(Command::ReportConditions { node: self.node, conditions }).await {
             Ok(())
         } else {

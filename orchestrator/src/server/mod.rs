@@ -107,7 +107,9 @@ pub enum ServerError {
         "{path} holds no cluster; start with --bootstrap to make one, or join one with --join HOST:PORT and a token"
     )]
     Empty { path: PathBuf },
-    #[error("every range tried overlaps a route of this host; choose one with --range, such as --range 172.30.0.0/16")]
+    #[error(
+        "every range tried overlaps a route of this host; choose one with --range, such as --range 192.168.128.0/18"
+    )]
     NoRange,
     #[error("range {range} cannot be used: {why}; choose another with --range")]
     Range { range: Cidr, why: String },

@@ -11,6 +11,7 @@ pub mod chain;
 pub mod digest;
 pub mod duration;
 pub mod endpoint;
+pub mod finding;
 pub mod gateway;
 pub mod id;
 pub mod identity;

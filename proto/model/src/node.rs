@@ -22,6 +22,12 @@ pub const FEATURE_SERVER_HOST: &str = "server-host";
 /// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.
 pub const FEATURE_ENCRYPT: &str = "encrypt";
 
+/// The host's kernel has no memory cgroup, so Docker ignores memory limits.
+pub const FEATURE_NO_MEMORY_CGROUP: &str = "no-memory-cgroup";
+/// The file in an agent's directory that holds `CONNECTED`, or why no server answers. The host commands read it.
+pub const SESSION_FILE: &str = "session";
+pub const CONNECTED: &str = "connected";
+
 /// A node's identity, versions and capacity, also called its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -83,6 +89,9 @@ pub struct NodeConditions {
     /// Why the gateway lacks a port or a certificate; empty if it does not.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gateway_problem: String,
+    /// Its host is shutting down. While the node is down: it was shut down in order. Since State version 11.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shutting_down: bool,
 }
 
 /// One published port on one node.

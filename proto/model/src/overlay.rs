@@ -10,6 +10,7 @@ use crate::id::NodeId;
 
 /// Not WireGuard's usual 51820, which a VPN on the same host is likely to have.
 pub const WIREGUARD_PORT: u16 = 51877;
+pub const VXLAN_PORT: u16 = 4789;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

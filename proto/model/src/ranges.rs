@@ -49,6 +49,8 @@ pub const RANGE_PREFIX_DEFAULT: u8 = 16;
 const FIRST_OCTET_TRIED: u8 = 210;
 /// The second octet of the last container range that is tried.
 const LAST_OCTET_TRIED: u8 = 254;
+/// For a host that routes all of 10.0.0.0/8. Docker takes its networks from 172.17 upwards, and AWS has 172.31.
+const OCTETS_TRIED_IN_172: [u8; 5] = [28, 26, 24, 22, 20];
 
 // === impl Cidr ===
 
@@ -150,7 +152,8 @@ impl From<Cidr> for String {
 // === Choosing the cluster's ranges ===
 
 /// The first pair of ranges of `prefix` bits (16 to 30) that overlaps nothing in `used`: 10.210 and 10.211, 10.212 and
-/// 10.213, and so on up to 10.254 and 10.255. A net of prefix 0 in `used`, a default route, says nothing and is skipped.
+/// 10.213, and so on up to 10.254 and 10.255; then 172.28 and 172.29, and downwards.
+/// A net of prefix 0 in `used`, a default route, says nothing and is skipped.
 ///
 /// `None` when every pair is taken or `prefix` is out of bounds.
 pub fn choose_range(used: &[Cidr], prefix: u8) -> Option<Ranges> {
@@ -158,9 +161,10 @@ pub fn choose_range(used: &[Cidr], prefix: u8) -> Option<Ranges> {
         return None;
     }
     let free = |net: Cidr| !used.iter().any(|taken| taken.prefix() != 0 && taken.overlaps(net));
-    (FIRST_OCTET_TRIED..=LAST_OCTET_TRIED).step_by(2).find_map(|octet| {
-        let containers = Cidr::containing(Ipv4Addr::new(10, octet, 0, 0), prefix).ok()?;
-        let services = Cidr::containing(Ipv4Addr::new(10, octet + 1, 0, 0), prefix).ok()?;
+    let usual = (FIRST_OCTET_TRIED..=LAST_OCTET_TRIED).step_by(2).map(|octet| (10, octet));
+    usual.chain(OCTETS_TRIED_IN_172.map(|octet| (172, octet))).find_map(|(first, octet)| {
+        let containers = Cidr::containing(Ipv4Addr::new(first, octet, 0, 0), prefix).ok()?;
+        let services = Cidr::containing(Ipv4Addr::new(first, octet + 1, 0, 0), prefix).ok()?;
         (free(containers) && free(services)).then_some(Ranges { containers, services })
     })
 }
@@ -246,7 +250,7 @@ mod tests {
             (&["10.210.9.0/24"], 16, Some("10.212.0.0/16")),
             (&["10.211.9.1/32"], 16, Some("10.212.0.0/16")),
             (&["10.210.0.0/15", "10.213.0.0/16"], 16, Some("10.214.0.0/16")),
-            (&["10.0.0.0/8"], 16, None),
+            (&["10.0.0.0/8", "172.29.0.0/24"], 16, Some("172.26.0.0/16")),
             (&["10.210.128.0/20"], 20, Some("10.210.0.0/20")),
             (&[], 15, None),
             (&[], 31, None),
@@ -261,10 +265,12 @@ mod tests {
     }
 
     #[test]
-    fn the_last_pair_is_tried_and_nothing_after_it() {
+    fn after_the_last_pair_in_10_those_in_172_are_tried() {
         let mut used: Vec<Cidr> = (210..=253).map(|octet| net(&format!("10.{octet}.0.0/16"))).collect();
         assert_eq!(choose_range(&used, 16).map(|r| r.containers), Some(net("10.254.0.0/16")));
         used.push(net("10.255.0.0/24"));
+        assert_eq!(choose_range(&used, 16).map(|r| r.containers), Some(net("172.28.0.0/16")));
+        used.push(net("172.16.0.0/12"));
         assert_eq!(choose_range(&used, 16), None);
     }
 }

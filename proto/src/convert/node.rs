@@ -1,6 +1,7 @@
 //! Protobuf conversions for a node's facts and conditions.
 
 use super::{ConvertError, required};
+use crate::finding::Finding;
 use crate::id::TaskId;
 use crate::node::{ForwardStatus, NodeConditions, NodeInfo, OrphanedContainer};
 use crate::overlay::WireguardInfo;
@@ -27,12 +28,14 @@ mirror!(NodeConditions {
     strangers: list,
     removed_volumes: same,
     kept_volumes: same,
+    shutting_down: same,
     disk_problem: same,
     certificate_problem: same,
     network_problem: same,
     network_repair: same,
     gateway_problem: same,
 });
+mirror!(Finding { check: same, level: text, message: same, remedy: same, command: same });
 mirror!(WireguardInfo { public_key: text, port: port });
 mirror!(ForwardStatus { service: message, port: message, bound: port_or_zero, problem: same });
 

@@ -213,6 +213,7 @@ fn conditions() -> NodeConditions {
         certificate_problem: "expires".to_owned(),
         gateway_problem: "port 80 is taken".to_owned(),
         kept_volumes: Vec::new(),
+        shutting_down: true,
     }
 }
 

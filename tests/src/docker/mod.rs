@@ -22,6 +22,7 @@ pub mod private_engine;
 pub mod proxy;
 pub mod registry;
 pub mod servers;
+pub mod sshd;
 pub mod team;
 pub mod traces;
 pub mod wire;

@@ -28,6 +28,15 @@ impl World {
             ["confirm-lost", name] => Command::ConfirmLost { node: self.id(name)? },
             ["lost-after", span] => Command::ConfigureCluster { lost_after_ms: Some(ms(span)?), auto_rebalance: None },
             ["auto-rebalance"] => Command::ConfigureCluster { lost_after_ms: None, auto_rebalance: Some(true) },
+            [verb @ ("shut-down" | "boot"), name] => {
+                let conditions = NodeConditions { shutting_down: verb == "shut-down", ..Default::default() };
+                Command::ReportConditions { node: self.id(name)?, conditions }
+            }
+            ["hand-over", name] => {
+                let left = orchestrator::engine::shutdown::tasks_to_hand_over(&self.state, self.id(name)?);
+                self.transcript += &format!("{name} waits for {} tasks\n", left.ok_or("it is not shutting down")?);
+                return Ok(());
+            }
             ["disk-full", name] => {
                 let conditions = NodeConditions { disk_problem: "no space left".to_owned(), ..Default::default() };
                 Command::ReportConditions { node: self.id(name)?, conditions }

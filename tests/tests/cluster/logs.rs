@@ -162,6 +162,7 @@ async fn following_goes_on_with_the_next_leader_without_a_gap() {
         advertised: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
+        shutdown: Default::default(),
         deny: Default::default(),
     };
     let node = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));

@@ -93,6 +93,7 @@ impl Screen {
             advertised: Default::default(),
             watchdog: Default::default(),
             halt: Default::default(),
+            shutdown: Default::default(),
             deny: Default::default(),
         };
         let stop = CancellationToken::new();

@@ -93,6 +93,7 @@ async fn any_server_answers_and_one_may_go() {
         advertised: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
+        shutdown: Default::default(),
         deny: Default::default(),
     };
     let node = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));
@@ -158,6 +159,7 @@ async fn the_host_of_a_server_that_stops_is_used_by_the_others() {
         advertised: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
+        shutdown: Default::default(),
         deny: Default::default(),
     };
     let node = tokio::spawn(agent::run_on(config, Arc::new(engine.clone()), Clock::real(), stop.clone()));

@@ -53,6 +53,7 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("OthersAnswer", Reason::OthersAnswer),
         ("FenceExpired", Reason::FenceExpired { ms: 10_000 }),
         ("NodeDraining", Reason::NodeDraining { node: NodeId(BLANK) }),
+        ("HostShuttingDown", Reason::HostShuttingDown { node: NodeId(BLANK) }),
         ("DiskFull", Reason::DiskFull { node: NodeId(BLANK) }),
         ("Rebalancing", Reason::Rebalancing),
         ("MoveFailed", Reason::MoveFailed),

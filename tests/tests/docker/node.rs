@@ -51,7 +51,9 @@ impl Server {
                 batch.reports.into_iter().filter_map(|r| r.status).for_each(|s| statuses.send(s).unwrap());
                 vec![Told::Acknowledged(v1::Acknowledged { number: batch.number })]
             }
-            Said::Heartbeat(beat) => vec![Told::Heartbeat(v1::HeartbeatEcho { number: beat.number })],
+            Said::Heartbeat(beat) => {
+                vec![Told::Heartbeat(v1::HeartbeatEcho { number: beat.number, ..Default::default() })]
+            }
             Said::Data(_) => panic!("this server has not offered to take inventories"),
             Said::Conditions(conditions) => {
                 eprintln!("{conditions:?}");
@@ -227,6 +229,7 @@ async fn a_node_runs_restarts_adopts_and_leaves_nothing_behind() {
         advertised: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
+        shutdown: Default::default(),
         deny: Default::default(),
     };
 

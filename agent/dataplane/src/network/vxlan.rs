@@ -20,7 +20,7 @@ use proto::id::ClusterId;
 
 use super::routes::{self, NetDevice, add, request};
 
-pub(super) const UDP_PORT: u16 = 4789;
+pub(super) const UDP_PORT: u16 = proto::overlay::VXLAN_PORT;
 /// IP, UDP, VXLAN and the inner Ethernet header.
 pub(super) const OVERHEAD_BYTES: u32 = 50;
 /// The MTU of containers' interfaces. The device has it too, or it would lower the bridge's; routes carry the real one.

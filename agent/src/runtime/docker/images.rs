@@ -31,9 +31,11 @@ impl DockerRuntime {
         let cpus = info.ncpu.and_then(|n| u64::try_from(n).ok()).unwrap_or(0);
         self.shared.cpus.store(cpus, Ordering::Relaxed);
         let api_version = version.api_version.unwrap_or_default();
+        let mut features = self.features_at(&api_version);
+        features.extend((info.memory_limit == Some(false)).then(|| proto::node::FEATURE_NO_MEMORY_CGROUP.to_owned()));
         Ok(EngineInfo {
             version: version.version.unwrap_or_default(),
-            features: self.features_at(&api_version),
+            features,
             api_version,
             os: info.os_type.unwrap_or_default(),
             arch: info.architecture.unwrap_or_default(),

@@ -53,6 +53,17 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     super::volume::keep_refused(state, id, &conditions.kept_volumes);
     let mut node = (*known).clone();
     node.conditions = conditions.clone();
+    if known.is_shutting_down() != node.is_shutting_down() {
+        // Plans that count on the node are void.
+        node.modified = state.revision;
+        if node.is_shutting_down() {
+            let message = "its host shuts down; tasks without data move to other nodes";
+            state.record(node.info.hostname.clone(), "node-shutting-down", message.to_owned());
+        } else {
+            // The host of the only server is back without ever having been marked down.
+            node.refill_at = Some(state.clock.after_ms(super::failover::REFILL_AFTER_MS));
+        }
+    }
     state.nodes.insert(id, Arc::new(node));
     done(state, true)
 }

@@ -29,11 +29,15 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
         let more = match node.brake {
             _ if state.is_node_revoked(id) => "; it is revoked: join it again with a fresh token".to_owned(),
             Brake::On => format!("; {}", super::lost::brake()),
+            _ if node.is_shutting_down() => "; its host was shut down".to_owned(),
             _ if node.draining => "; it is drained".to_owned(),
             Brake::Off | Brake::Overridden => String::new(),
         };
         let silence = span(wall.0.saturating_sub(since_wall.0) + LEASE_MS);
         return Summary::new(NodeState::Down, format!("no sign of life for {silence}{more}"));
+    }
+    if node.is_shutting_down() {
+        return Summary::new(NodeState::Draining, "its host is shutting down");
     }
     if let Some(problem) = [&conditions.engine_problem, &conditions.disk_problem].into_iter().find(|p| !p.is_empty()) {
         return Summary::new(NodeState::Degraded, problem);
@@ -60,6 +64,9 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         (Reachability::Down { .. }, _) => {
             let of_lost = || format!("{}; {}", next_of_lost(state, host, &tasks), super::removal_hint(host));
             (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
+        }
+        (Reachability::Up, _) if node.is_shutting_down() => {
+            (summary.reason, "tasks without data move to other nodes; the others wait until it is back".to_owned())
         }
         (Reachability::Up, "") if summary.state == NodeState::Degraded => (
             summary.reason,

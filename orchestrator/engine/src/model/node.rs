@@ -83,6 +83,11 @@ impl Node {
         self.reachability == Reachability::Up
     }
 
+    /// Whether its host is shutting down, or has done so and is not back yet.
+    pub fn is_shutting_down(&self) -> bool {
+        self.conditions.shutting_down
+    }
+
     pub fn down_since(&self) -> Option<Time> {
         match self.reachability {
             Reachability::Up => None,

@@ -247,7 +247,7 @@ impl DataRules {
             let mut elsewhere = planned.is_some() && !here;
             for copy in state.volumes_named(&self.project, &need.key) {
                 if copy.key.node != node {
-                    elsewhere |= !copy.abandoned && (!self.leaves_volumes || state.is_node_up(copy.key.node));
+                    elsewhere |= !copy.abandoned && (!self.leaves_volumes || state.is_node_expected(copy.key.node));
                 } else if copy.removing {
                     return Err(DataRefusal::Removing(need.to_string()));
                 } else if copy.locked_until.is_some() {

@@ -21,6 +21,7 @@ use crate::state::addresses::has_free_address;
 pub enum Refusal {
     Down,
     Draining,
+    ShuttingDown,
     /// The text says which disk.
     DiskFull(String),
     /// Its agent cannot fence tasks.
@@ -151,6 +152,9 @@ pub fn check_node(
     if node.draining && !wanted.is_global {
         return Err(Refusal::Draining);
     }
+    if node.is_shutting_down() && !wanted.is_global {
+        return Err(Refusal::ShuttingDown);
+    }
     if !node.conditions.disk_problem.is_empty() {
         return Err(Refusal::DiskFull(node.conditions.disk_problem.clone()));
     }
@@ -262,6 +266,7 @@ impl Refusal {
         Cow::Borrowed(match self {
             Refusal::Down => "down",
             Refusal::Draining => "drained",
+            Refusal::ShuttingDown => "shutting down",
             Refusal::DiskFull(_) => "disk",
             Refusal::NoFence => "fence",
             Refusal::Engine(_) => "engine",
@@ -286,6 +291,7 @@ impl fmt::Display for Refusal {
         match self {
             Refusal::Down => write!(f, "it is lost"),
             Refusal::Draining => write!(f, "it is drained; `ctl node activate` ends that"),
+            Refusal::ShuttingDown => write!(f, "its host is shutting down"),
             Refusal::DiskFull(problem) => write!(f, "{problem}"),
             Refusal::NoFence => write!(f, "its agent is too old for `on_lost: fence`; upgrade it"),
             Refusal::Engine(problem) => write!(f, "its Docker Engine cannot be used: {problem}"),

@@ -1,7 +1,8 @@
 //! Chooses among several up-to-date tasks of one slot, after a lost node has returned or while a task moves.
 //!
 //! The oldest that serves stays, so that a short silence changes nothing; of tasks that write data, the newest. One that
-//! is to leave its node goes once its replacement has been ready for `monitor`. Called by `replicas` for each slot.
+//! is to leave its node goes once its replacement has been ready for `monitor`, or is ready if the host shuts down.
+//! Called by `replicas` for each slot.
 
 use super::draft::Draft;
 use super::slots::{SlotTasks, done_at};
@@ -28,7 +29,8 @@ pub(super) fn settle(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks
     let has_lasted = done_at(service, keeper, false).is_some_and(|at| at <= now);
     for other in tasks.current.iter().filter(|t| t.id != keeper.id) {
         let is_awaited = leaves(keeper) && !leaves(other);
-        let hands_over = leaves(other) && other.is_satisfied() && !has_lasted;
+        let hands_over =
+            leaves(other) && other.is_satisfied() && !has_lasted && !state.is_node_shutting_down(other.node);
         // After a reboot its container may be running again in a moment.
         let may_recover = on_probation(other) && !newest_wins;
         if is_awaited || hands_over || may_recover {

@@ -69,13 +69,13 @@ fn is_silent(node: &Node, leases: &Leases, now: Time) -> bool {
     !leases.is_valid(node.info.id, soon) || leases.is_overdue(node.info.id, soon)
 }
 
-/// How many of how many nodes it applies to, if that is more than half and at least two. Nodes that are drained, or were
-/// lost long before `at`, count on neither side.
+/// How many of how many nodes it applies to, if that is more than half and at least two. Nodes that are drained, shut
+/// down, or were lost long before `at`, count on neither side.
 fn majority(state: &State, at: Time, applies: impl Fn(&Node) -> bool) -> Option<(u32, u32)> {
     let is_recent =
         |n: &Node| n.brake == Brake::On || n.down_since().is_none_or(|lost| at.since_ms(lost) <= AT_ONCE_MS);
     let (mut count, mut nodes) = (0, 0);
-    for node in state.nodes().filter(|n| !n.draining && is_recent(n)) {
+    for node in state.nodes().filter(|n| !n.draining && !n.is_shutting_down() && is_recent(n)) {
         nodes += 1;
         count += u32::from(applies(node));
     }

@@ -1,4 +1,5 @@
-//! Begins the moves of a drain or a rebalancing, paced by `update_config`. `duplicates` ends them.
+//! Begins the moves of a drain or a rebalancing, paced by `update_config`, and those of a shutdown.
+//! `duplicates` ends them.
 
 use proto_model::id::ServiceKey;
 use proto_model::revision::Time;
@@ -29,7 +30,8 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
             continue;
         }
         let budget = budget.get_or_insert_with(|| move_budget(state, service, slots, draft.now));
-        if *budget == 0 && task.is_satisfied() {
+        // A host that shuts down does not wait for its turn.
+        if *budget == 0 && task.is_satisfied() && !state.is_node_shutting_down(task.node) {
             continue;
         }
         let placed = match target {

@@ -38,7 +38,7 @@ use clients::Clients;
 use versions::FIRST_VERSION;
 pub use versions::{
     FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL, SHIPPING,
-    SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
+    SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
 };
 
 /// The whole cluster state at one revision.
@@ -263,6 +263,17 @@ impl State {
 
     pub fn is_node_up(&self, id: NodeId) -> bool {
         self.node(id).is_some_and(|node| node.is_up())
+    }
+
+    /// Whether a node is up, or was shut down in order and nobody has confirmed its loss. Its volumes are waited for.
+    pub fn is_node_expected(&self, id: NodeId) -> bool {
+        self.node(id).is_some_and(|node| {
+            node.is_up() || node.is_shutting_down() && node.brake != crate::model::Brake::Overridden
+        })
+    }
+
+    pub fn is_node_shutting_down(&self, id: NodeId) -> bool {
+        self.node(id).is_some_and(|node| node.is_shutting_down())
     }
 
     pub fn is_node_revoked(&self, id: NodeId) -> bool {

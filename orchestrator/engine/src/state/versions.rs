@@ -46,3 +46,5 @@ pub(crate) const UNIQUE_NODE_NAMES: u32 = 10;
 pub const INVENTORIES: u32 = 11;
 /// Artifacts, the settings of projects, the routes of nodes, `node.role`, and fixed addresses outside the cluster's range.
 pub const SHIPPING: u32 = 11;
+/// Nodes report that their host shuts down.
+pub const SHUTDOWNS: u32 = 11;

@@ -95,14 +95,14 @@ impl State {
 
     /// Whether the task is tied to its node by local volumes.
     pub fn is_bound(&self, service: &Service, task: &Task) -> bool {
-        let leaves = service.spec.failover.leaves_volumes() && !self.is_node_up(task.node);
+        let leaves = service.spec.failover.leaves_volumes() && !self.is_node_expected(task.node);
         let has_data = !leaves && self.tying_volumes(task).iter().any(|volume| !volume.abandoned);
         has_data || self.volume_node(service, task.slot).is_some()
     }
 
     /// Whether the volume keeps the new tasks of a service on its node.
     pub fn pins_tasks(&self, volume: &Volume, spec: &ServiceSpec) -> bool {
-        !volume.abandoned && (!spec.failover.leaves_volumes() || self.is_node_up(volume.key.node))
+        !volume.abandoned && (!spec.failover.leaves_volumes() || self.is_node_expected(volume.key.node))
     }
 
     /// The records of all that a task mounts. Before `INVENTORIES`, only those of volumes that are not external.

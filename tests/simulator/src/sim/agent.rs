@@ -577,6 +577,7 @@ impl World {
             certificate_problem: String::new(),
             gateway_problem: String::new(),
             kept_volumes: Vec::new(),
+            shutting_down: false,
         }
     }
 

@@ -2,9 +2,12 @@
 //!
 //! `make hosts` runs the long forms.
 
+mod addresses;
 mod fence;
+mod over_ssh;
 mod service;
 pub mod setup;
+mod shutdown;
 mod silence;
 mod swarm;
 mod volumes;

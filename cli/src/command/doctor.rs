@@ -1,0 +1,180 @@
+//! `ctl doctor`: checks the cluster and each of its hosts, or with `--local` this host alone.
+//!
+//! The JSON form is meant for bug reports. It has names, addresses and versions, and nothing of any project but what a
+//! problem's message says.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::finding::{Finding, Level};
+use proto::states::NodeState;
+use proto::v1;
+use serde::Serialize;
+
+use crate::args::{DoctorArgs, Format};
+use crate::exit::{Exit, Failure};
+use crate::output::findings;
+use crate::output::json::{to_json, to_yaml};
+use crate::session::Session;
+
+#[derive(Debug, Serialize)]
+struct Report {
+    kind: &'static str,
+    /// The version and platform of ctl.
+    client: String,
+    /// What is not about one host.
+    cluster: Vec<Finding>,
+    hosts: Vec<HostFindings>,
+}
+
+#[derive(Debug, Serialize)]
+struct HostFindings {
+    name: String,
+    version: String,
+    tunnel: String,
+    tasks: u32,
+    findings: Vec<Finding>,
+}
+
+pub async fn run(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failure> {
+    if args.local {
+        return local(session, args).await;
+    }
+    let client = format!("{} on {} {}", proto::hello::VERSION, std::env::consts::OS, std::env::consts::ARCH);
+    let mut report = Report { kind: "DoctorReport", client, cluster: Vec::new(), hosts: Vec::new() };
+    // That no server answers is a finding too.
+    if let Err(failure) = ask(session, &mut report).await {
+        let remedy = "run `sudo wherry doctor --local` on a server's host";
+        let remedy = if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut) {
+            remedy.to_owned()
+        } else {
+            failure.hints.join("; ")
+        };
+        report.cluster.push(Finding::new("servers", Level::Error, failure.message).remedy(remedy));
+    }
+    let of_hosts = report.hosts.iter().flat_map(|host| host.findings.iter().map(|finding| (&*host.name, finding)));
+    let all = Vec::from_iter(report.cluster.iter().map(|finding| ("", finding)).chain(of_hosts));
+    print(session, args.output.format, &report, &all)
+}
+
+#[cfg(target_os = "linux")]
+async fn local(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failure> {
+    crate::dev::checks::root("a host's agent", "check the host with sudo, or as root")?;
+    let host = super::host_programs::supervisor(session, args.host.dir.as_deref()).with_configured_dirs()?;
+    let report = Box::pin(crate::host::survey::report(&host, &args.host)).await?;
+    let format = if args.output.format == Format::Table { Format::Wide } else { args.output.format };
+    print(session, format, &report, &Vec::from_iter(report.findings.iter().map(|finding| ("", finding))))
+}
+
+#[cfg(not(target_os = "linux"))]
+async fn local(_: &mut Session, _: &DoctorArgs) -> Result<Exit, Failure> {
+    Err(Failure::needs_linux())
+}
+
+fn print(
+    session: &mut Session,
+    format: Format,
+    report: &impl Serialize,
+    all: &[(&str, &Finding)],
+) -> Result<Exit, Failure> {
+    let count = |level| all.iter().filter(|(_, finding)| finding.level == level).count();
+    let shown = all.iter().filter(|(_, finding)| format == Format::Wide || finding.level != Level::Ok);
+    let (passed, warnings, errors) = (count(Level::Ok), count(Level::Warning), count(Level::Error));
+    session.terminal.print(&match format {
+        Format::Json => to_json(report),
+        Format::Yaml => to_yaml(report),
+        Format::Name => shown.map(|(host, finding)| format!("{host}/{}\n", finding.check)).collect(),
+        Format::Table | Format::Wide => {
+            let lines = shown.flat_map(|(host, finding)| findings::lines(host, finding));
+            lines
+                .chain([format!("checks passed: {passed}, warnings: {warnings}, errors: {errors}")])
+                .map(|line| line + "\n")
+                .collect()
+        }
+    })?;
+    Ok(if errors == 0 { Exit::Done } else { Exit::Refused })
+}
+
+async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
+    let client = session.client().await?;
+    let snapshot = client.snapshot("", 0).await?;
+    report.cluster = of_cluster(&snapshot);
+    let checks = client.check_hosts().await?.map(|answer| answer.hosts).unwrap_or_default();
+    let mut checks: BTreeMap<String, v1::HostCheck> =
+        checks.into_iter().map(|check| (check.node.clone(), check)).collect();
+    for node in &snapshot.nodes {
+        let info = node.info.clone().unwrap_or_default();
+        let mut findings = of_node(node, &info.hostname);
+        if node.state() != Some(NodeState::Down) {
+            findings.extend(of_host(checks.remove(&info.id)));
+        }
+        let (name, version, tunnel) = (info.hostname, info.agent_version, node.tunnel.clone());
+        report.hosts.push(HostFindings { name, version, tunnel, tasks: node.tasks, findings });
+    }
+    Ok(())
+}
+
+fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
+    let safety = snapshot.servers.first().map(|server| server.safety.clone()).unwrap_or_default();
+    let away = snapshot.servers.iter().filter(|server| server.state != "ready");
+    let mut findings = Vec::from_iter(away.map(|server| {
+        let name = &server.hostname;
+        Finding::new("servers", Level::Error, format!("the server on {name} is {}; {safety}", server.state)).remedy(
+            format!("run `sudo wherry doctor --local` there; if it is gone for good, `ctl server remove {name}`"),
+        )
+    }));
+    if findings.is_empty() {
+        findings.push(Finding::new("servers", Level::Ok, format!("all servers answer; {safety}")));
+    }
+    let of_agents = snapshot.nodes.iter().flat_map(|node| &node.info).map(|info| &*info.agent_version);
+    let versions: BTreeSet<&str> =
+        of_agents.chain(snapshot.servers.iter().map(|server| &*server.version)).filter(|v| !v.is_empty()).collect();
+    let list = Vec::from_iter(versions.iter().copied()).join(" and ");
+    findings.push(match versions.len() {
+        0 | 1 => Finding::new("versions", Level::Ok, format!("all hosts run wherry {list}")),
+        _ => Finding::new("versions", Level::Warning, format!("the hosts run wherry {list}"))
+            .remedy("`ctl cluster upgrade`"),
+    });
+    findings
+}
+
+/// From the node's state and conditions, which is what `ctl why` reads too.
+fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
+    let why = format!("see `ctl why node {name}`");
+    let state = format!("it is {}{}{}", node.state, if node.reason.is_empty() { "" } else { ": " }, node.reason);
+    let mut findings = vec![match node.state() {
+        Some(NodeState::Down) => {
+            return vec![
+                Finding::new("node", Level::Error, state)
+                    .remedy("start the host, and run `sudo wherry doctor --local` there"),
+            ];
+        }
+        Some(NodeState::Degraded) => Finding::new("node", Level::Error, state).remedy(&why),
+        _ => Finding::new("node", Level::Ok, format!("it is {}", node.state)),
+    }];
+    let conditions = node.conditions.clone().unwrap_or_default();
+    let ports = conditions.forwards.into_iter().map(|forward| ("ports", Level::Error, forward.problem));
+    let gateway = conditions.gateway_problem.lines().map(|line| ("gateway", Level::Warning, line.to_owned()));
+    let others = [
+        ("network", Level::Error, conditions.network_problem),
+        ("certificate", Level::Warning, conditions.certificate_problem),
+    ];
+    let problems = others.into_iter().chain(ports).chain(gateway).filter(|(.., problem)| !problem.is_empty());
+    findings.extend(problems.map(|(check, level, problem)| Finding::new(check, level, problem).remedy(&why)));
+    findings
+}
+
+/// `check` is `None` if the leader is too old to ask.
+fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
+    let unchecked = |why: &str| {
+        let remedy = "`ctl cluster upgrade` if it is older than 0.3.0; else run `sudo wherry doctor --local` there";
+        vec![Finding::new("agent", Level::Warning, format!("it was not checked: {why}")).remedy(remedy)]
+    };
+    match check {
+        None => unchecked("the leader cannot ask for that"),
+        Some(check) if !check.problem.is_empty() => unchecked(&format!("it {}", check.problem)),
+        Some(check) => {
+            let clock = Finding::of_clock(check.clock_offset_ms, "the leader's");
+            check.findings.into_iter().filter_map(|finding| finding.try_into().ok()).chain([clock]).collect()
+        }
+    }
+}

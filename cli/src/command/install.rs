@@ -1,0 +1,69 @@
+//! `wherry cluster install` and `uninstall`: put the program and its units on this host, or take them off it.
+
+use super::host_programs::supervisor;
+use crate::args::InstallArgs;
+use crate::dev::{self, checks};
+use crate::exit::{Exit, Failure};
+use crate::host::install::Installation;
+use crate::host::layout::Role;
+use crate::host::supervisor::Supervisor;
+use crate::host::{agent_files, files, processes, systemd};
+use crate::session::Session;
+
+/// The installation, and unless that is only staged below `DESTDIR`, what runs it.
+fn places(session: &Session, args: &InstallArgs) -> Result<(Installation, Option<Supervisor>), Failure> {
+    if let Some(root) = session.env.get("DESTDIR").filter(|root| !root.is_empty() && args.dir.is_none()) {
+        return Ok((Installation::staged_in(&session.dir.join(root)), None));
+    }
+    checks::root("a host's agent", "run it with sudo, or as root")?;
+    let host = supervisor(session, args.dir.as_deref()).with_configured_dirs()?;
+    Ok((Installation::of(&host.layout), Some(host)))
+}
+
+pub fn install(session: &mut Session, args: &InstallArgs) -> Result<Exit, Failure> {
+    let (installation, host) = places(session, args)?;
+    installation.install(&processes::program()?)?;
+    let is_node = host.as_ref().is_some_and(|host| agent_files::is_node(&host.layout));
+    if let Some(host) = host.filter(|host| host.has_units) {
+        let mut config = systemd::read_config()?;
+        if is_node && processes::id(&host.layout, Role::Server).is_none() {
+            config.forbid_server();
+        }
+        systemd::write_config(&config)?;
+    }
+    session.terminal.line(&format!(
+        "installed wherry {} as {}",
+        proto::hello::VERSION,
+        installation.program.display()
+    ))?;
+    if !installation.owns_ctl() {
+        session.terminal.say("another program is called ctl here; write `wherry` instead of `ctl`");
+    }
+    session.terminal.say(match is_node {
+        true => "next: `wherry cluster upgrade --local` restarts this host's programs, but no container",
+        false => "next: `wherry cluster init`, or the `wherry cluster join` line that it printed on the first host",
+    });
+    Ok(Exit::Done)
+}
+
+pub async fn uninstall(session: &mut Session, args: &InstallArgs) -> Result<Exit, Failure> {
+    let (installation, host) = places(session, args)?;
+    if let Some(host) = &host {
+        if host.has_units {
+            systemd::disable_all()?;
+        }
+        for role in [Role::Agent, Role::Server] {
+            processes::end(&host.layout, role).await?;
+        }
+        let agent = &host.layout.agent;
+        if agent.is_dir() {
+            dev::cluster::remove_dataplane(agent).await.map_err(files::cannot("remove the network rules of", agent))?;
+        }
+    }
+    installation.remove()?;
+    if host.is_some_and(|host| host.has_units) {
+        systemd::reload()?;
+    }
+    session.terminal.line("uninstalled; containers, volumes and the cluster's data are left as they are")?;
+    Ok(Exit::Done)
+}

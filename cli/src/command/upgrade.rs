@@ -1,0 +1,170 @@
+//! `ctl cluster upgrade`: upgrades a cluster's hosts one by one over SSH. `upgrade_host` does the work on each.
+//!
+//! Every host is reached and checked before the first is changed. Servers go last, and their leader last of all: until
+//! then the data keep their format, and every host can get its old program back.
+
+use std::time::Duration;
+
+use proto::finding::Level;
+use proto::states::ServerRole;
+use proto::v1;
+
+use super::upgrade_backup;
+use crate::args::ClusterUpgradeArgs;
+use crate::client::Client;
+use crate::exit::{Exit, Failure};
+use crate::remote::address_book::{Address, AddressBook};
+use crate::remote::host::RemoteHost;
+use crate::remote::programs::Programs;
+use crate::session::Session;
+
+const SETTLED_WITHIN: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(300);
+
+pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exit, Failure> {
+    if args.local || args.undo || means_this_host(session, args) {
+        #[cfg(target_os = "linux")]
+        return Box::pin(super::upgrade_host::run(session, args)).await;
+        #[cfg(not(target_os = "linux"))]
+        return Err(Failure::needs_linux());
+    }
+    let client = session.client().await?;
+    let book = AddressBook::of(&session.places, &client.version().await?.hello.unwrap_or_default().cluster);
+    let snapshot = client.snapshot("", 0).await?;
+    let addresses = addresses(&book, &snapshot, args)?;
+    if let Some(away) = snapshot.servers.iter().find(|server| server.state != "ready").filter(|_| !args.force) {
+        return Err(Failure::refused(format!(
+            "the server on {} is {}, so restarting another may stop the cluster",
+            away.hostname, away.state
+        ))
+        .hint("bring it back, or remove it with `ctl server remove`; --force goes on without it"));
+    }
+    let mut hosts = reach_all(session, &book, &snapshot, addresses, args)?;
+    hosts.sort_by_key(|host| host.server_in(&snapshot).map(|server| server.role == ServerRole::Leader.as_str()));
+    if hosts.iter().any(|host| !host.report.is_current) && !args.no_backup {
+        let file = upgrade_backup::save(Ok(client.clone()), &session.places.state).await?;
+        session.terminal.say(&format!("saved the cluster's state in {}", file.display()));
+    }
+    let ready = ready_servers(&snapshot);
+    for (at, host) in hosts.iter().enumerate() {
+        let left = Vec::from_iter(hosts[at + 1..].iter().map(RemoteHost::name)).join(", ");
+        let upgraded = upgrade(session, &client, host, ready, args).await;
+        upgraded.map_err(|failure| failure.lines((!left.is_empty()).then(|| format!("not touched: {left}"))))?;
+    }
+    let is_reached = |info: &&v1::NodeInfo| hosts.iter().any(|host| host.report.node.as_ref() == Some(&info.id));
+    let others = Vec::from_iter(
+        snapshot.nodes.iter().flat_map(|node| &node.info).filter(|info| !is_reached(info)).map(|info| &*info.hostname),
+    );
+    session
+        .terminal
+        .notes((!others.is_empty()).then(|| format!("not named, and left as they are: {}", others.join(", "))));
+    Ok(Exit::Done)
+}
+
+/// On a host from which no other has been set up, the bare command is about that host.
+#[cfg(target_os = "linux")]
+fn means_this_host(session: &Session, args: &ClusterUpgradeArgs) -> bool {
+    let names_others = !args.hosts.is_empty() || !args.source.from.is_empty() || session.target.context.is_some();
+    !names_others
+        && !AddressBook::any_exists(&session.places)
+        && super::upgrade_host::is_host(session, args.dir.as_deref())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn means_this_host(_: &Session, _: &ClusterUpgradeArgs) -> bool {
+    false
+}
+
+/// The hosts that are named, or else those in the address book that are still in the cluster.
+fn addresses(book: &AddressBook, snapshot: &v1::Snapshot, args: &ClusterUpgradeArgs) -> Result<Vec<Address>, Failure> {
+    let known = book.read()?;
+    let named = args.hosts.iter().map(|destination| {
+        let earlier =
+            known.values().find(|address| address.destination == *destination).and_then(|address| address.dir.clone());
+        Address {
+            destination: destination.clone(),
+            dir: args.dir.as_ref().map(|dir| dir.to_string_lossy().into_owned()).or(earlier),
+        }
+    });
+    if !args.hosts.is_empty() {
+        return Ok(named.collect());
+    }
+    let nodes = || snapshot.nodes.iter().flat_map(|node| &node.info);
+    let unknown = Vec::from_iter(nodes().filter(|info| !known.contains_key(&info.id)).map(|info| &*info.hostname));
+    if !unknown.is_empty() {
+        return Err(Failure::usage(format!("ctl does not know how to reach {}", unknown.join(", ")))
+            .hint("name all hosts once: `ctl cluster upgrade USER@HOST...`; on a host itself, add --local"));
+    }
+    let ids = nodes().map(|info| &info.id).chain(snapshot.servers.iter().map(|server| &server.id));
+    Ok(ids.filter_map(|id| known.get(id).cloned()).collect())
+}
+
+fn reach_all(
+    session: &mut Session,
+    book: &AddressBook,
+    snapshot: &v1::Snapshot,
+    addresses: Vec<Address>,
+    args: &ClusterUpgradeArgs,
+) -> Result<Vec<RemoteHost>, Failure> {
+    let (programs, mut hosts) = (Programs::load(&args.source, &session.dir)?, Vec::new());
+    let untouched = |failure: Failure| failure.lines(["nothing was upgraded".to_owned()]);
+    for address in addresses {
+        let host = RemoteHost::reach(session, address, &programs, &[])
+            .map_err(|failure| untouched(failure).hint("to leave a host out, name the others"))?;
+        let is_member = host.node_in(snapshot).is_some() || host.server_in(snapshot).is_some();
+        let Some(id) = host.id().filter(|_| is_member) else {
+            let failure = Failure::refused(format!("{} is not a host of this cluster", host.name()));
+            return Err(untouched(failure).hint("if it was set up with --dir, give the same directory"));
+        };
+        book.add(id, &host.address)?;
+        if host.problems().any(|finding| finding.level == Level::Error) && !args.force {
+            host.show_problems(session);
+            return Err(untouched(Failure::refused(format!("{} has a problem", host.name()))));
+        }
+        hosts.push(host);
+    }
+    Ok(hosts)
+}
+
+fn ready_servers(snapshot: &v1::Snapshot) -> usize {
+    snapshot.servers.iter().filter(|server| server.state == "ready").count()
+}
+
+/// Returns when the leader sees the new version, and `ready` servers are ready again.
+async fn upgrade(
+    session: &mut Session,
+    client: &Client,
+    host: &RemoteHost,
+    ready: usize,
+    args: &ClusterUpgradeArgs,
+) -> Result<(), Failure> {
+    let version = &host.report.version;
+    if !host.report.is_current {
+        session.terminal.say(&format!("{}: upgrading", host.name()));
+    }
+    let flags = Vec::from_iter(args.force.then(|| "--force".to_owned()));
+    let answer = host.host_command(&host.copy(), &["cluster", "upgrade", "--local", "--no-backup"], &flags, "")?;
+    if answer.code != 0 {
+        let exit = if answer.code == i32::from(Exit::RolledBack.code()) { Exit::RolledBack } else { Exit::Refused };
+        return Err(Failure { exit, ..host.ssh.failure("the upgrade", &answer) });
+    }
+    let is_settled = |snapshot: v1::Snapshot| {
+        let mut agent = host.node_in(&snapshot).into_iter().flat_map(|node| &node.info).map(|info| &info.agent_version);
+        let is_new = agent.all(|its| its == version)
+            && host.server_in(&snapshot).is_none_or(|server| server.version == *version);
+        is_new && ready_servers(&snapshot) >= ready
+    };
+    let end = tokio::time::Instant::now() + SETTLED_WITHIN;
+    while !client.snapshot("", 0).await.is_ok_and(&is_settled) {
+        if tokio::time::Instant::now() >= end {
+            return Err(Failure::new(
+                Exit::TimedOut,
+                format!("{} has wherry {version}, but the cluster does not see that", host.name()),
+            )
+            .hint("`ctl doctor` says why, and `wherry cluster upgrade --undo` on that host goes back"));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    let how = if host.report.is_current { "already" } else { "now" };
+    Ok(session.terminal.line(&format!("{} {how} has wherry {version}", host.name()))?)
+}

@@ -1,0 +1,238 @@
+//! `wherry cluster upgrade --local`: replaces this host's programs by this executable, or with `--undo` by the one before.
+//!
+//! # Guarantees
+//! The programs get the arguments that they had, and no container is touched. A server's state is saved first. If a
+//! program does not come up, the old one is put back. A run that was interrupted can be repeated.
+//!
+//! The agent goes first: a new server may raise the data format at once, and after that there is no easy way back.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use super::host_programs::{READY_WITHIN, check_root, impatient_client, supervisor};
+use crate::args::ClusterUpgradeArgs;
+use crate::client::Client;
+use crate::dev::checks;
+use crate::exit::{Exit, Failure};
+use crate::host::files::{self, cannot, have_same_content};
+use crate::host::install::Installation;
+use crate::host::layout::{Layout, Role};
+use crate::host::processes::{self, Launch};
+use crate::host::supervisor::Supervisor;
+use crate::host::{agent_files, systemd};
+use crate::session::Session;
+
+/// A program counts as up once it has worked for this long.
+const STEADY: Duration = Duration::from_secs(2);
+/// Agents before 0.3.0 do not say whether they have a session. They count as up if they have not ended by then.
+const SILENT_AGENT_RUNS: Duration = Duration::from_secs(5);
+
+/// A program that is to be replaced.
+struct Outdated {
+    role: Role,
+    launch: Launch,
+    /// It was in touch with its cluster, so its successor must be too.
+    was_connected: bool,
+}
+
+/// Whether Wherry is set up on this machine.
+pub fn is_host(session: &Session, dir: Option<&Path>) -> bool {
+    supervisor(session, dir).layout.log.is_dir()
+}
+
+pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exit, Failure> {
+    check_root()?;
+    let host = supervisor(session, args.dir.as_deref()).with_configured_dirs()?;
+    let (layout, installation) = (&host.layout, Installation::of(&host.layout));
+    let roles = roles(&host)?;
+    let lock = File::open(&layout.log).map_err(cannot("open", &layout.log))?;
+    lock.try_lock().map_err(|_| Failure::refused("another upgrade is running on this host"))?;
+    let new = if args.undo { layout.previous_program() } else { processes::program()? };
+    if !new.is_file() {
+        return Err(Failure::refused(format!("there is no earlier program in {}", new.display())));
+    }
+    // It is only named `previous` once the upgrade has worked, so that a failure leaves `--undo` as it was.
+    let replaced = layout.earlier.join("replaced/wherry");
+    let (outdated, old) = survey(&host, &roles, &new).await;
+    if let Some(old) = old {
+        check_order(&old, &new, args)?;
+        files::copy_program(&old, &replaced)?;
+    }
+    if !args.undo {
+        checks::network()?;
+    }
+    if outdated.iter().any(|program| program.role == Role::Server) && !args.no_backup && !args.undo {
+        back_up(session, layout).await.inspect_err(|_| drop(files::remove(&replaced)))?;
+    }
+    install(&host, &installation, &new)?;
+    for (at, program) in outdated.iter().enumerate() {
+        let Err(failure) = restart(session, &host, program).await else { continue };
+        if !args.force {
+            let failure = put_back(session, &host, &outdated[..=at], [&replaced, &new], failure).await;
+            let hint = "if the data format has changed, add --force, and restore the backup from before the upgrade \
+                        with `wherry server restore`";
+            return Err(if args.undo && program.role == Role::Server { failure.hint(hint) } else { failure });
+        }
+        session.terminal.say(&format!("warning: {failure}"));
+    }
+    let version = version_of(&installation.program);
+    if replaced.is_file() {
+        files::copy_program(&replaced, &layout.previous_program())?;
+        discard(&replaced)?;
+    }
+    let how = if outdated.is_empty() { "already" } else { "now" };
+    session.terminal.line(&format!("this host {how} has wherry {version}, in {}", installation.program.display()))?;
+    Ok(Exit::Done)
+}
+
+/// The programs that this host runs, the agent first.
+fn roles(host: &Supervisor) -> Result<Vec<Role>, Failure> {
+    let is_meant_to_run = |role: &Role| match host.has_units.then(|| systemd::state(*role)) {
+        Some(unit) => unit.is_wanted || unit.is_enabled && processes::id(&host.layout, *role).is_some(),
+        None => host.pid(*role).is_some(),
+    };
+    let roles = Vec::from_iter([Role::Agent, Role::Server].into_iter().filter(is_meant_to_run));
+    match roles.is_empty() {
+        false => Ok(roles),
+        true if agent_files::is_node(&host.layout) => Err(Failure::refused("Wherry does not run on this host")
+            .hint("start it with the `wherry cluster init` or `wherry cluster join` that set it up")),
+        true => Err(Failure::refused("this machine is not a host of a cluster")
+            .hint("run this on a host; if that was set up with --dir, give the same directory")),
+    }
+}
+
+/// The programs that do not run `new`, and the file that they run instead.
+async fn survey(host: &Supervisor, roles: &[Role], new: &Path) -> (Vec<Outdated>, Option<PathBuf>) {
+    let differs = |file: &PathBuf| file.exists() && !have_same_content(file, new);
+    let (mut outdated, mut old) = (Vec::new(), Some(host.layout.program.clone()).filter(differs));
+    for role in roles.iter().copied() {
+        let (pid, running) = (host.pid(role), host.executable(role));
+        if pid.is_none() || running.as_ref().is_some_and(differs) {
+            let is_connected = match role {
+                Role::Agent => agent_files::session(&host.layout).is_none_or(|session| session.is_ok()),
+                Role::Server => server_is_ready(&host.layout).await.is_ok(),
+            };
+            let launch = pid.map(Launch::of).unwrap_or_default();
+            outdated.push(Outdated { role, launch, was_connected: pid.is_some() && is_connected });
+            old = running.or(old);
+        }
+    }
+    (outdated, old)
+}
+
+fn version_of(program: &Path) -> String {
+    use std::os::unix::process::CommandExt;
+    let said =
+        Command::new(program).arg0("ctl").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
+    match String::from_utf8_lossy(&said).split_whitespace().nth(1).unwrap_or_default() {
+        "0.1.0" => "0.1.0 or 0.2.0".to_owned(),
+        version => version.to_owned(),
+    }
+}
+
+fn check_order(old: &Path, new: &Path, args: &ClusterUpgradeArgs) -> Result<(), Failure> {
+    let numbers = |version: &str| Vec::from_iter(version.split(['.', ' ', '-']).map_while(|n| n.parse::<u64>().ok()));
+    let (old, new) = (version_of(old), version_of(new));
+    if numbers(&new) < numbers(&old) && !args.undo && !args.force {
+        return Err(Failure::refused(format!("this host runs wherry {old}, which is later than {new}"))
+            .hint("`wherry cluster upgrade --undo` on the host goes back to the program that it had before"));
+    }
+    Ok(())
+}
+
+async fn back_up(session: &mut Session, layout: &Layout) -> Result<(), Failure> {
+    let client = Client::connect(&layout.api_socket()).await.map_err(Failure::from);
+    let file = super::upgrade_backup::save(client, &layout.log).await?;
+    session.terminal.say(&format!("saved the cluster's state in {}", file.display()));
+    Ok(())
+}
+
+fn install(host: &Supervisor, installation: &Installation, program: &Path) -> Result<(), Failure> {
+    installation.replace(program)?;
+    if !host.has_units {
+        return Ok(());
+    }
+    let mut config = systemd::read_config()?;
+    if processes::id(&host.layout, Role::Server).is_none() {
+        config.forbid_server();
+    }
+    systemd::write_config(&config)
+}
+
+async fn restart(session: &mut Session, host: &Supervisor, program: &Outdated) -> Result<(), Failure> {
+    let (layout, role) = (&host.layout, program.role);
+    session.terminal.say(&format!("restarting the {}", role.word()));
+    let mut started = [(role, host.start(role, &layout.program, &program.launch).await?)];
+    let (begun, mut works_since) = (Instant::now(), None);
+    let is_up = async || {
+        let works = match (role, agent_files::session(layout)) {
+            (Role::Agent, Some(session)) if program.was_connected => session,
+            (Role::Agent, Some(_)) => Ok(()),
+            (Role::Agent, None) if begun.elapsed() >= SILENT_AGENT_RUNS && !is_this_program(&layout.program) => Ok(()),
+            (Role::Agent, None) => Err("the agent is starting".to_owned()),
+            (Role::Server, _) if program.was_connected => server_is_ready(layout).await,
+            (Role::Server, _) => super::host_programs::server_answers(layout).await,
+        };
+        works_since = works.is_ok().then(|| works_since.unwrap_or_else(Instant::now));
+        works?;
+        let is_steady = works_since.is_some_and(|since| since.elapsed() >= STEADY);
+        is_steady.then_some(()).ok_or_else(|| format!("the {} is starting", role.word()))
+    };
+    host.until(&mut session.terminal, &mut started, READY_WITHIN, is_up).await
+}
+
+fn is_this_program(file: &Path) -> bool {
+    have_same_content(file, "/proc/self/exe".as_ref())
+}
+
+/// The cluster has a leader, and this host's server has caught up with it.
+async fn server_is_ready(layout: &Layout) -> Result<(), String> {
+    let servers = impatient_client(layout).await?.snapshot("", 0).await.map_err(|error| error.to_string())?.servers;
+    let id = processes::id(layout, Role::Server);
+    match servers.iter().find(|server| Some(&server.id) == id.as_ref()).map(|server| server.state.as_str()) {
+        Some("ready") => Ok(()),
+        state => Err(format!("the server is {}", state.unwrap_or("not in its cluster"))),
+    }
+}
+
+/// Returns the failure to report. If the old program does not come up either, it cannot read what the new one wrote.
+async fn put_back(
+    session: &mut Session,
+    host: &Supervisor,
+    touched: &[Outdated],
+    [old, new]: [&Path; 2],
+    failure: Failure,
+) -> Failure {
+    let Failure { message, detail, hints, .. } = failure;
+    if !old.is_file() {
+        return Failure { detail, hints, ..Failure::refused(message) };
+    }
+    session.terminal.say("it has not come up; putting the old program back");
+    let mut steps = async || {
+        install(host, &Installation::of(&host.layout), old)?;
+        let mut outcome = Ok(());
+        // The server first, since the agent may need it.
+        for program in touched.iter().rev() {
+            outcome = outcome.and(restart(session, host, program).await);
+        }
+        outcome.and_then(|()| discard(old))
+    };
+    match steps().await {
+        Ok(()) => {
+            let message =
+                format!("{} has not come up, and this host runs its old program again: {message}", new.display());
+            Failure { detail, hints, ..Failure::new(Exit::RolledBack, message) }
+        }
+        Err(second) => Failure { detail, hints, ..Failure::refused(format!("neither program comes up: {message}")) }
+            .lines([format!("the old one, which is installed again: {second}")])
+            .hint("containers keep running; `wherry doctor --local` checks this host"),
+    }
+}
+
+fn discard(program: &Path) -> Result<(), Failure> {
+    files::remove(program)?;
+    program.parent().into_iter().for_each(|dir| drop(std::fs::remove_dir(dir)));
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! Finds out what this host has of Wherry, and whether it is fit for it. Changes nothing.
+
+use std::path::PathBuf;
+
+use proto::finding::{Finding, Level};
+
+use super::files::have_same_content;
+use super::layout::Role;
+use super::supervisor::Supervisor;
+use super::{agent_files, processes, saved_flags};
+use crate::args::HostSelection;
+use crate::dev::checks::{self, HostPlan};
+use crate::exit::Failure;
+use crate::host_report::HostReport;
+use crate::time::now_ms;
+
+pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostReport, Failure> {
+    let layout = &host.layout;
+    let node = processes::id(layout, Role::Agent).filter(|_| agent_files::is_node(layout));
+    let server = processes::id(layout, Role::Server);
+    let earlier = saved_flags::earlier(host)?.unwrap_or_default();
+    let plan = HostPlan {
+        is_server: asked.server || server.is_some(),
+        is_set_up: node.is_some() || server.is_some(),
+        is_hurried: false,
+        data_dir: &layout.agent,
+        wireguard_port: asked.wireguard_port.or(earlier.wireguard_port),
+    };
+    let docker = asked.docker.as_deref().or(earlier.docker.as_deref()).unwrap_or(checks::DOCKER_DEFAULT);
+    let mut findings = checks::host(docker, &plan).await;
+    let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
+        let executable = host.executable(role);
+        findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some())));
+        executable
+    });
+    let running: Vec<PathBuf> = running.into_iter().flatten().collect();
+    let in_use = running.first().and_then(|link| std::fs::read_link(link).ok()).filter(|path| path.is_file());
+    let program = in_use.unwrap_or_else(|| layout.program.clone());
+    let compared = if running.is_empty() { std::slice::from_ref(&program) } else { &running[..] };
+    Ok(HostReport {
+        version: proto::hello::VERSION.to_owned(),
+        is_current: compared.iter().all(|file| have_same_content(file, "/proc/self/exe".as_ref())),
+        is_installed: program.is_file(),
+        program: program.display().to_string(),
+        socket: layout.api_socket().display().to_string(),
+        listen: saved_flags::listen(host),
+        at_unix_ms: now_ms(),
+        findings,
+        node,
+        server,
+    })
+}
+
+/// Only a warning, because setting the host up or upgrading it may be the cure.
+fn of_program(host: &Supervisor, role: Role, runs: bool) -> Finding {
+    let (name, problem) = (role.word(), |message| Finding::new(role.word(), Level::Warning, message));
+    match agent_files::session(&host.layout) {
+        _ if !runs && host.has_units => problem(format!("the {name} does not run"))
+            .remedy(format!("see `journalctl -u {0}`, and run `systemctl start {0}`", role.unit())),
+        _ if !runs => problem(format!("the {name} does not run")).remedy("run `wherry cluster init` or `join` again"),
+        Some(Err(why)) if role == Role::Agent => problem(format!("the agent has no session: {why}"))
+            .remedy("check that a server runs, and that this host reaches its port 7421"),
+        _ => Finding::new(name, Level::Ok, format!("the {name} runs")),
+    }
+}

@@ -1,0 +1,194 @@
+//! Finds the `wherry` for a host's architecture: this program, or what `--from` names.
+//!
+//! A tarball or a download is used only if it has its checksum. Downloads go through the system's `curl`, which knows the
+//! user's proxies and certificates.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use sha2::{Digest, Sha256};
+
+use crate::args::ProgramSource;
+use crate::exit::Failure;
+
+/// Several times a debug build.
+const PROGRAM_MAX_BYTES: u64 = 2 << 30;
+const CHECKSUM_FILE_MAX_BYTES: u64 = 4_096;
+
+#[derive(Debug)]
+pub struct Program {
+    pub path: PathBuf,
+    pub sha256: String,
+    arch: &'static str,
+}
+
+#[derive(Debug)]
+pub struct Programs {
+    all: Vec<Program>,
+    /// Holds what was downloaded and unpacked.
+    _scratch: tempfile::TempDir,
+}
+
+impl Programs {
+    /// `dir` is the working directory.
+    pub fn load(source: &ProgramSource, dir: &Path) -> Result<Programs, Failure> {
+        if !source.sha256.is_empty() && source.sha256.len() != source.from.len() {
+            return Err(Failure::usage("give --sha256 once for each --from, or not at all"));
+        }
+        let scratch = tempfile::tempdir().map_err(unreadable("a temporary directory"))?;
+        let mut all = Vec::new();
+        for (at, from) in source.from.iter().enumerate() {
+            all.push(fetch(from, source.sha256.get(at), dir, &scratch.path().join(at.to_string()))?);
+        }
+        // `ctl` is a link to `wherry`, or has been installed beside it.
+        let own = std::env::current_exe().ok().map(|file| file.with_file_name("wherry"));
+        all.extend(own.filter(|_| source.from.is_empty()).and_then(|file| describe(file, "").ok()));
+        Ok(Programs { all, _scratch: scratch })
+    }
+
+    pub fn for_host(&self, destination: &str, arch: &str) -> Result<&Program, Failure> {
+        self.all.iter().find(|program| program.arch == arch).ok_or_else(|| {
+            let tarball = format!("wherry-{}-linux-{arch}.tar.gz", proto::hello::VERSION);
+            Failure::refused(format!("{destination} needs wherry for Linux on {arch}, and ctl has none"))
+                .hint(format!("add --from with the path or URL of {tarball}, from a release or from `make dist`"))
+        })
+    }
+}
+
+fn unreadable(name: &str) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::refused(format!("cannot use {name}: {error}"))
+}
+
+fn fetch(from: &str, given: Option<&String>, dir: &Path, scratch: &Path) -> Result<Program, Failure> {
+    let is_url = from.starts_with("https://") || from.starts_with("http://");
+    let (file, checksum_file) = match is_url {
+        true => (scratch.with_extension("download"), scratch.with_extension("sha256")),
+        false => (dir.join(from), dir.join(format!("{from}.sha256"))),
+    };
+    let no_checksum = |why: String| Failure::refused(why).hint("give the checksum with --sha256");
+    if is_url && given.is_none() {
+        if from.starts_with("http://") {
+            return Err(no_checksum(format!("{from} is not HTTPS, so a checksum from there proves nothing")));
+        }
+        download(&format!("{from}.sha256"), &checksum_file, CHECKSUM_FILE_MAX_BYTES)
+            .map_err(|e| no_checksum(e.message))?;
+    }
+    if is_url {
+        download(from, &file, PROGRAM_MAX_BYTES)?;
+    }
+    let is_tarball = head(&file, 2).map_err(unreadable(from))? == [0x1f, 0x8b];
+    let beside = || Some(String::from_utf8_lossy(&head(&checksum_file, 64).ok()?).into_owned());
+    match given.cloned().or_else(beside) {
+        Some(expected) => {
+            let found = sha256(&file).map_err(unreadable(from))?;
+            if !found.eq_ignore_ascii_case(&expected) {
+                return Err(Failure::refused(format!(
+                    "{from} is damaged: its SHA-256 is {found}, and should be {expected}"
+                )));
+            }
+        }
+        None if is_tarball => return Err(no_checksum(format!("there is no {from}.sha256"))),
+        None => {}
+    }
+    if is_tarball {
+        unpack(&file, scratch).map_err(unreadable(from))?;
+    }
+    describe(if is_tarball { scratch.to_owned() } else { file }, from)
+}
+
+fn download(url: &str, to: &Path, max_bytes: u64) -> Result<(), Failure> {
+    let mut curl = Command::new("curl");
+    curl.args(["--fail", "--silent", "--show-error", "--globoff", "--location", "--proto-redir", "=https"]);
+    curl.args(["--connect-timeout", "30", "--speed-time", "60", "--max-filesize", &max_bytes.to_string(), "--output"]);
+    let output = curl.arg(to).args(["--url", url]).stdin(Stdio::null()).output().map_err(unreadable("curl"))?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(Failure::refused(format!("cannot download {url}: {}", said.trim())))
+    }
+}
+
+/// Writes the tarball's `wherry` to `to`, whatever its path in there is.
+fn unpack(tarball: &Path, to: &Path) -> io::Result<()> {
+    let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(File::open(tarball)?).take(PROGRAM_MAX_BYTES));
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        if entry.header().entry_type().is_file() && entry.path()?.file_name().is_some_and(|name| name == "wherry") {
+            let is_whole = io::copy(&mut entry, &mut File::create(to)?)? == entry.size();
+            return if is_whole { Ok(()) } else { Err(io::Error::other("it is cut short")) };
+        }
+    }
+    Err(io::Error::other("there is no program `wherry` in it"))
+}
+
+fn describe(path: PathBuf, name: &str) -> Result<Program, Failure> {
+    // In an ELF header, the machine is at byte 18.
+    let arch = match head(&path, 20).map_err(unreadable(name))?[..] {
+        [0x7f, b'E', b'L', b'F', .., 0x3e, 0] => "x86_64",
+        [0x7f, b'E', b'L', b'F', .., 0xb7, 0] => "aarch64",
+        _ => {
+            return Err(Failure::refused(format!(
+                "{name} is neither a .tar.gz of a release nor a program for 64-bit Linux"
+            )));
+        }
+    };
+    Ok(Program { sha256: sha256(&path).map_err(unreadable(name))?, path, arch })
+}
+
+fn head(path: &Path, bytes: u64) -> io::Result<Vec<u8>> {
+    let mut head = Vec::new();
+    File::open(path)?.take(bytes).read_to_end(&mut head).map(|_| head)
+}
+
+fn sha256(path: &Path) -> io::Result<String> {
+    let mut hash = Sha256::new();
+    if io::copy(&mut File::open(path)?.take(PROGRAM_MAX_BYTES), &mut hash)? == PROGRAM_MAX_BYTES {
+        return Err(io::Error::other("it has 2 GiB or more"));
+    }
+    Ok(proto::digest::hex(&hash.finalize()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn arm_program() -> Vec<u8> {
+        [&b"\x7fELF"[..], &[0; 14], &[0xb7, 0], b"code"].concat()
+    }
+
+    fn tarball(name: &str) -> Vec<u8> {
+        let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast()));
+        let mut header = tar::Header::new_gnu();
+        header.set_size(arm_program().len() as u64);
+        archive.append_data(&mut header, name, &arm_program()[..]).expect("appends");
+        archive.into_inner().expect("ends").finish().expect("ends")
+    }
+
+    /// The checksum of the program that an aarch64 host would get, or the error.
+    fn load(content: &[u8], checksum_of: Option<&[u8]>) -> String {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("f"), content).expect("writes");
+        if let Some(bytes) = checksum_of {
+            std::fs::write(dir.path().join("f.sha256"), proto::digest::sha256_hex(bytes) + "  f\n").expect("writes");
+        }
+        let programs = Programs::load(&ProgramSource { from: vec!["f".into()], sha256: Vec::new() }, dir.path());
+        let found = programs.and_then(|programs| {
+            assert!(programs.for_host("h", "x86_64").is_err(), "ctl's own file does not stand in for --from");
+            Ok(programs.for_host("h", "aarch64")?.sha256.clone())
+        });
+        found.unwrap_or_else(|failure| failure.message)
+    }
+
+    #[test]
+    fn a_tarball_counts_only_with_its_checksum() {
+        let (good, expected) = (tarball("wherry-1/wherry"), proto::digest::sha256_hex(&arm_program()));
+        assert_eq!([load(&good, Some(&good)), load(&arm_program(), None)], [expected.as_str(); 2]);
+        assert_eq!(load(&good, None), "there is no f.sha256");
+        assert!(load(&good[..good.len() - 1], Some(&good)).starts_with("f is damaged"));
+        assert!(load(&tarball("other"), Some(&tarball("other"))).ends_with("no program `wherry` in it"));
+        assert!(load(b"<html>", None).starts_with("f is neither"));
+    }
+}
