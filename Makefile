@@ -73,6 +73,10 @@ stacks: ## clustered software on three hosts loses one; STACKS="redis postgres r
 hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root
 	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 packaging/test --profile long -E 'binary(docker) & test(/^hosts::/)'
 
+.PHONY: machines
+machines: ## two virtual servers with systemd: set-up over SSH, reboots, power cuts, an upgrade from 0.2.0; needs root
+	@tests/machines/run
+
 upgrade-check: ## does today's build take over from an earlier one without restarting a container? builds both
 	@packaging/upgrade-check
 
