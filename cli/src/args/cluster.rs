@@ -82,6 +82,9 @@ pub struct HostArgs {
     /// Forget the flags of earlier runs on this host, which are kept otherwise
     #[arg(long)]
     pub reset_flags: bool,
+    /// Keep all of them also for an agent that is not running; for set-up over SSH
+    #[arg(long, hide = true)]
+    pub keep_flags: bool,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -170,7 +173,7 @@ pub struct ClusterUpgradeArgs {
     /// Do not save the cluster's state first
     #[arg(long)]
     pub no_backup: bool,
-    /// Go on although servers are away, and keep a program that is older or does not come up
+    /// Over SSH: go on although a server is away. On this host: keep a program that is older or does not come up
     #[arg(long)]
     pub force: bool,
     /// The directory that `init` or `join` was given

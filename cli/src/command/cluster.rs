@@ -13,8 +13,8 @@ use proto::peer::{AGENTS_PORT, with_port};
 use proto::v1;
 
 use super::host_programs::{
-    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, check, is_own, listen_address, local_ctl, save_token,
-    start, start_both, supervisor,
+    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, check, is_own, listen_address, local_ctl, save_flags,
+    save_token, start, start_both, supervisor,
 };
 use super::restore;
 use crate::args::{ClusterInitArgs, ClusterJoinArgs, HostArgs};
@@ -140,11 +140,11 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
         let own = args.listen.or(args.host.advertise_ip.map(IpAddr::V4).filter(|ip| is_own(*ip)));
         let listen = listen_address(&host, own, Some(&servers[0]))?;
         let plan = ServerPlan { listen, servers: &servers, token: token.as_deref(), range: None };
+        let is_new = processes::id(&layout, Role::Server).is_none();
         let outcome = start_both(session, &host, &args.host, plan).await;
-        // Also if it has to wait longer for its cluster.
-        if processes::id(&layout, Role::Server).is_some()
-            && outcome.as_ref().err().is_none_or(|f| f.exit != Exit::Refused)
-        {
+        // Also if it has to wait longer for its cluster. The server that made the cluster is still started by `init`.
+        let outcome_counts = outcome.as_ref().err().is_none_or(|failure| failure.exit != Exit::Refused);
+        if is_new && outcome_counts && processes::id(&layout, Role::Server).is_some() {
             files::write(&layout.server.join(JOINED_AS_SERVER), &b""[..], 0o600)?;
         }
         outcome?;
@@ -175,12 +175,14 @@ async fn join_as_node(
     // A fresh token is how a revoked or removed node comes back. The agent reads it when it starts.
     let is_accepted =
         || agent_files::identity(layout).is_some_and(|own| given.is_none_or(|token| token.id == own.token()));
-    let (location, flags, was_accepted) =
-        (ServerLocation::To(servers), agent_flags(host, &args.host).await?, is_accepted());
+    let (location, flags, was_accepted) = (ServerLocation::To(servers), agent_flags(host, &args.host)?, is_accepted());
     let change = UnitChange::begin(host, &program, |config| {
         config.set_agent(&location, &flags, text, args.host.reset_flags);
-        config.forbid_server();
+        if !host.has_server() {
+            config.forbid_server();
+        }
     })?;
+    save_flags(host, &flags).await?;
     let mut words = layout.agent_words(&location, &flags);
     if !host.has_units {
         words.extend(

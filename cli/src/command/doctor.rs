@@ -131,8 +131,9 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     let list = Vec::from_iter(versions.iter().copied()).join(" and ");
     findings.push(match versions.len() {
         0 | 1 => Finding::new("versions", Level::Ok, format!("all hosts run wherry {list}")),
-        _ => Finding::new("versions", Level::Warning, format!("the hosts run wherry {list}"))
-            .remedy("`ctl cluster upgrade`"),
+        _ => Finding::new("versions", Level::Warning, format!("the hosts run wherry {list}")).remedy(
+            "run `ctl cluster upgrade` on your laptop, or the new `wherry cluster upgrade --local` on each host",
+        ),
     });
     findings
 }

@@ -15,7 +15,7 @@ use crate::args::HostArgs;
 use crate::client::{CallError, Client};
 use crate::dev::checks;
 use crate::exit::{Exit, Failure};
-use crate::host::install::Installation;
+use crate::host::install::{Installation, check_order};
 use crate::host::layout::{AgentOptions, Layout, Role, ServerLocation};
 use crate::host::processes::{self, Launch};
 use crate::host::supervisor::{Started, Supervisor};
@@ -56,18 +56,22 @@ fn agent_options(args: &HostArgs) -> AgentOptions {
     }
 }
 
-/// The flags for the agent, with those of earlier runs. Ends an agent process that has others, so that it is started anew.
-pub(super) async fn agent_flags(host: &Supervisor, args: &HostArgs) -> Result<AgentOptions, Failure> {
-    let earlier = saved_flags::earlier(host)?;
-    let mut kept = earlier.clone().filter(|_| !args.reset_flags).unwrap_or_default();
+/// The flags for the agent, with those of earlier runs.
+pub(super) fn agent_flags(host: &Supervisor, args: &HostArgs) -> Result<AgentOptions, Failure> {
+    let mut kept = saved_flags::earlier(host)?.filter(|_| !args.reset_flags).unwrap_or_default();
     // It was this host's address, and is no longer.
     kept.advertise_ip.take_if(|ip| saved_flags::listen(host) == Some((*ip).into()) && !is_own((*ip).into()));
-    let flags = saved_flags::merged(agent_options(args), kept, host.has_units || host.pid(Role::Agent).is_some());
-    if !host.has_units && earlier.as_ref() != Some(&flags) {
+    let keeps_all = host.has_units || args.keep_flags || host.pid(Role::Agent).is_some();
+    Ok(saved_flags::merged(agent_options(args), kept, keeps_all))
+}
+
+/// Without systemd: saves the flags, and ends an agent that has others, so that it is started anew.
+pub(super) async fn save_flags(host: &Supervisor, flags: &AgentOptions) -> Result<(), Failure> {
+    if !host.has_units && saved_flags::earlier(host)?.as_ref() != Some(flags) {
         host.stop(Role::Agent).await?;
-        saved_flags::write(&host.layout, &flags)?;
+        saved_flags::write(&host.layout, flags)?;
     }
-    Ok(flags)
+    Ok(())
 }
 
 pub(super) fn check_root() -> Result<(), Failure> {
@@ -91,7 +95,7 @@ pub(super) async fn start_both(
 ) -> Result<(), Failure> {
     let (layout, program) = (&host.layout, processes::program()?);
     processes::make_dirs(layout)?;
-    let flags = agent_flags(host, args).await?;
+    let flags = agent_flags(host, args)?;
     let change = UnitChange::begin(host, &program, |config| {
         config.set_server(plan.listen, &flags, plan.servers, plan.token);
         config.set_range(plan.range);
@@ -105,6 +109,7 @@ pub(super) async fn start_both(
         // The server has read it, if there was one.
         files::remove(&layout.run.join(TOKEN_FILE))?;
         answered?;
+        save_flags(host, &flags).await?;
         saved_flags::write_listen(layout, plan.listen)?;
         let agent = Launch::new(layout.agent_words(&ServerLocation::Here, &flags));
         started.push(start(session, host, Role::Agent, &program, &agent).await?);
@@ -148,6 +153,9 @@ impl UnitChange {
         }
         let were_running =
             [Role::Server, Role::Agent].into_iter().filter(|role| systemd::state(*role).is_wanted).collect();
+        if agent_files::is_node(&host.layout) {
+            check_order(&host.layout.program, program)?;
+        }
         Installation::of(&host.layout).install(program)?;
         let earlier = systemd::read_config()?;
         let mut config = earlier.clone();
@@ -172,7 +180,8 @@ impl UnitChange {
         };
         Err(match take_back() {
             Ok(()) if self.were_running.is_empty() => failure.lines(["nothing was left running".to_owned()]),
-            Ok(()) => failure.lines(["the units were started again with their earlier configuration".to_owned()]),
+            Ok(()) => failure
+                .lines(["the units were started again with their earlier configuration, and this program".to_owned()]),
             Err(second) => failure.lines([format!("the units could not be put back: {second}")]),
         })
     }

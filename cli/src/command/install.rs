@@ -24,9 +24,10 @@ pub fn install(session: &mut Session, args: &InstallArgs) -> Result<Exit, Failur
     let (installation, host) = places(session, args)?;
     installation.install(&processes::program()?)?;
     let is_node = host.as_ref().is_some_and(|host| agent_files::is_node(&host.layout));
+    let runs = host.as_ref().is_some_and(|host| host.pid(Role::Agent).or(host.pid(Role::Server)).is_some());
     if let Some(host) = host.filter(|host| host.has_units) {
         let mut config = systemd::read_config()?;
-        if is_node && processes::id(&host.layout, Role::Server).is_none() {
+        if is_node && !host.has_server() {
             config.forbid_server();
         }
         systemd::write_config(&config)?;
@@ -39,9 +40,14 @@ pub fn install(session: &mut Session, args: &InstallArgs) -> Result<Exit, Failur
     if !installation.owns_ctl() {
         session.terminal.say("another program is called ctl here; write `wherry` instead of `ctl`");
     }
-    session.terminal.say(match is_node {
-        true => "next: `wherry cluster upgrade --local` restarts this host's programs, but no container",
-        false => "next: `wherry cluster init`, or the `wherry cluster join` line that it printed on the first host",
+    session.terminal.say(match (runs, is_node) {
+        (true, _) => "next: `wherry cluster upgrade --local` restarts this host's programs, but no container",
+        (false, true) => {
+            "next: start this host with the `wherry cluster init` or `wherry cluster join SERVER` that set it up"
+        }
+        (false, false) => {
+            "next: `wherry cluster init`, or the `wherry cluster join` line that it printed on the first host"
+        }
     });
     Ok(Exit::Done)
 }

@@ -6,7 +6,6 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use proto::finding::Level;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::peer::{OPERATORS_PORT, with_port};
 use proto::states::NodeState;
@@ -48,12 +47,12 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
     let mut flags = host_flags(&args.host);
     flags.extend(args.range.map(|range| format!("--range={range}")));
     let listen = args.listen.filter(|_| is_typed("--listen"));
-    let runs = host.report.findings.iter().any(|finding| finding.check == "server" && finding.level == Level::Ok);
-    if !runs || !flags.is_empty() || listen.is_some() {
+    if !host.runs_all() || !flags.is_empty() || listen.is_some() {
         // The address by which this machine has reached the host is one that it can reach.
         let of_ssh = host.ssh.address.filter(|ip| ip.is_ipv4() && !ip.is_loopback() && host.report.listen.is_none());
         flags.extend(listen.or(of_ssh).map(|ip| format!("--listen={ip}")));
         let program = install(&host)?;
+        flags.extend(host.report.is_current.then(|| "--keep-flags".to_owned()));
         flags.extend(
             (host.report.is_current || !host.report.is_member() || !host.report.is_installed)
                 .then(|| "--no-token".to_owned()),
@@ -143,9 +142,7 @@ pub async fn add(session: &mut Session, args: &ClusterAddArgs) -> Result<Exit, F
         let (name, kind) =
             (node.info.unwrap_or_default().hostname, if args.server { "a node and a server" } else { "a node" });
         session.terminal.line(&format!("{} has joined as {name}, {kind}", host.name()))?;
-        session
-            .terminal
-            .notes(Some(node.reason).filter(|reason| !reason.is_empty()).map(|reason| format!("warning: {reason}")));
+        session.terminal.notes(Some(node.reason).filter(|reason| !reason.is_empty()));
     }
     session.terminal.say(&format!("`{0} get nodes` shows all hosts, and `{0} doctor` checks them", session.ctl()));
     Ok(Exit::Done)
@@ -163,7 +160,7 @@ async fn join(
     let is_server = host.server_in(&snapshot).is_some();
     let mut flags = host_flags(&args.host);
     flags.extend(args.listen.map(|ip| format!("--listen={ip}")));
-    let is_in = is_up && (is_server || !args.server);
+    let is_in = is_up && host.runs_all() && (is_server || !args.server);
     if is_in && flags.is_empty() {
         return Ok(());
     }
@@ -174,6 +171,7 @@ async fn join(
     if !host.report.is_member() && !is_typed("--allow") {
         flags.push("--allow=cluster".to_owned());
     }
+    flags.extend(host.report.is_current.then(|| "--keep-flags".to_owned()));
     let program = install(host)?;
     session.terminal.say(&format!("{}: joining", host.name()));
     // Also for a server that has one: with its token, `join` starts both programs.

@@ -22,7 +22,15 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(300);
 
 pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exit, Failure> {
-    if args.local || args.undo || means_this_host(session, args) {
+    if (args.local || args.undo) && session.target.context.is_some() && !session.env.contains_key("WHERRY_CONTEXT") {
+        return Err(Failure::usage("--local and --undo are about this machine, and take no --context")
+            .hint("run it on the host"));
+    }
+    let is_implied = !args.local && !args.undo && means_this_host(session, args);
+    session.terminal.notes(
+        is_implied.then_some("only this host is upgraded; run the same on the others, or name them as USER@HOST"),
+    );
+    if args.local || args.undo || is_implied {
         #[cfg(target_os = "linux")]
         return Box::pin(super::upgrade_host::run(session, args)).await;
         #[cfg(not(target_os = "linux"))]
@@ -48,13 +56,11 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     let ready = ready_servers(&snapshot);
     for (at, host) in hosts.iter().enumerate() {
         let left = Vec::from_iter(hosts[at + 1..].iter().map(RemoteHost::name)).join(", ");
-        let upgraded = upgrade(session, &client, host, ready, args).await;
+        let upgraded = upgrade(session, &client, host, ready).await;
         upgraded.map_err(|failure| failure.lines((!left.is_empty()).then(|| format!("not touched: {left}"))))?;
     }
-    let is_reached = |info: &&v1::NodeInfo| hosts.iter().any(|host| host.report.node.as_ref() == Some(&info.id));
-    let others = Vec::from_iter(
-        snapshot.nodes.iter().flat_map(|node| &node.info).filter(|info| !is_reached(info)).map(|info| &*info.hostname),
-    );
+    let others = members(&snapshot).into_iter().filter(|(id, _)| hosts.iter().all(|host| host.id() != Some(id)));
+    let others = Vec::from_iter(others.map(|(_, name)| name));
     session
         .terminal
         .notes((!others.is_empty()).then(|| format!("not named, and left as they are: {}", others.join(", "))));
@@ -65,6 +71,8 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
 #[cfg(target_os = "linux")]
 fn means_this_host(session: &Session, args: &ClusterUpgradeArgs) -> bool {
     let names_others = !args.hosts.is_empty() || !args.source.from.is_empty() || session.target.context.is_some();
+    let names_others =
+        names_others || crate::context::Contexts::of(&session.places).current().is_ok_and(|name| name.is_some());
     !names_others
         && !AddressBook::any_exists(&session.places)
         && super::upgrade_host::is_host(session, args.dir.as_deref())
@@ -89,14 +97,23 @@ fn addresses(book: &AddressBook, snapshot: &v1::Snapshot, args: &ClusterUpgradeA
     if !args.hosts.is_empty() {
         return Ok(named.collect());
     }
-    let nodes = || snapshot.nodes.iter().flat_map(|node| &node.info);
-    let unknown = Vec::from_iter(nodes().filter(|info| !known.contains_key(&info.id)).map(|info| &*info.hostname));
+    let members = members(snapshot);
+    let unknown = Vec::from_iter(members.iter().filter(|(id, _)| !known.contains_key(*id)).map(|(_, name)| *name));
     if !unknown.is_empty() {
         return Err(Failure::usage(format!("ctl does not know how to reach {}", unknown.join(", ")))
             .hint("name all hosts once: `ctl cluster upgrade USER@HOST...`; on a host itself, add --local"));
     }
-    let ids = nodes().map(|info| &info.id).chain(snapshot.servers.iter().map(|server| &server.id));
-    Ok(ids.filter_map(|id| known.get(id).cloned()).collect())
+    Ok(members.iter().filter_map(|(id, _)| known.get(*id).cloned()).collect())
+}
+
+/// The id and name of each host: that of its node, or of its server if it has no node.
+fn members(snapshot: &v1::Snapshot) -> Vec<(&str, &str)> {
+    let mut members =
+        Vec::from_iter(snapshot.nodes.iter().flat_map(|node| &node.info).map(|info| (&*info.id, &*info.hostname)));
+    let servers = snapshot.servers.iter().map(|server| (&*server.id, &*server.hostname));
+    let alone = Vec::from_iter(servers.filter(|(_, name)| members.iter().all(|(_, of_node)| of_node != name)));
+    members.extend(alone);
+    members
 }
 
 fn reach_all(
@@ -131,19 +148,12 @@ fn ready_servers(snapshot: &v1::Snapshot) -> usize {
 }
 
 /// Returns when the leader sees the new version, and `ready` servers are ready again.
-async fn upgrade(
-    session: &mut Session,
-    client: &Client,
-    host: &RemoteHost,
-    ready: usize,
-    args: &ClusterUpgradeArgs,
-) -> Result<(), Failure> {
+async fn upgrade(session: &mut Session, client: &Client, host: &RemoteHost, ready: usize) -> Result<(), Failure> {
     let version = &host.report.version;
     if !host.report.is_current {
         session.terminal.say(&format!("{}: upgrading", host.name()));
     }
-    let flags = Vec::from_iter(args.force.then(|| "--force".to_owned()));
-    let answer = host.host_command(&host.copy(), &["cluster", "upgrade", "--local", "--no-backup"], &flags, "")?;
+    let answer = host.host_command(&host.copy(), &["cluster", "upgrade", "--local", "--no-backup"], &[], "")?;
     if answer.code != 0 {
         let exit = if answer.code == i32::from(Exit::RolledBack.code()) { Exit::RolledBack } else { Exit::Refused };
         return Err(Failure { exit, ..host.ssh.failure("the upgrade", &answer) });

@@ -2,13 +2,12 @@
 //!
 //! # Guarantees
 //! The programs get the arguments that they had, and no container is touched. A server's state is saved first. If a
-//! program does not come up, the old one is put back. A run that was interrupted can be repeated.
+//! program does not come up, the old one is put back, unless that fails too. A run that was interrupted can be repeated.
 //!
 //! The agent goes first: a new server may raise the data format at once, and after that there is no easy way back.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::host_programs::{READY_WITHIN, check_root, impatient_client, supervisor};
@@ -17,7 +16,7 @@ use crate::client::Client;
 use crate::dev::checks;
 use crate::exit::{Exit, Failure};
 use crate::host::files::{self, cannot, have_same_content};
-use crate::host::install::Installation;
+use crate::host::install::{Installation, check_order, version_of};
 use crate::host::layout::{Layout, Role};
 use crate::host::processes::{self, Launch};
 use crate::host::supervisor::Supervisor;
@@ -53,11 +52,15 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     if !new.is_file() {
         return Err(Failure::refused(format!("there is no earlier program in {}", new.display())));
     }
+    // The installed file may be this very program, and be replaced by the old one on the way.
+    let new = if is_this_program(&new) { format!("/proc/{}/exe", std::process::id()).into() } else { new };
     // It is only named `previous` once the upgrade has worked, so that a failure leaves `--undo` as it was.
     let replaced = layout.earlier.join("replaced/wherry");
     let (outdated, old) = survey(&host, &roles, &new).await;
     if let Some(old) = old {
-        check_order(&old, &new, args)?;
+        if !args.undo && !args.force {
+            check_order(&old, &new)?;
+        }
         files::copy_program(&old, &replaced)?;
     }
     if !args.undo {
@@ -67,6 +70,7 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
         back_up(session, layout).await.inspect_err(|_| drop(files::remove(&replaced)))?;
     }
     install(&host, &installation, &new)?;
+    let mut still_down = None;
     for (at, program) in outdated.iter().enumerate() {
         let Err(failure) = restart(session, &host, program).await else { continue };
         if !args.force {
@@ -76,12 +80,20 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
             return Err(if args.undo && program.role == Role::Server { failure.hint(hint) } else { failure });
         }
         session.terminal.say(&format!("warning: {failure}"));
+        // With --undo that is expected of a server, until its backup is restored.
+        still_down = still_down.or((!args.undo).then_some(program.role));
     }
     let version = version_of(&installation.program);
-    if replaced.is_file() {
-        files::copy_program(&replaced, &layout.previous_program())?;
-        discard(&replaced)?;
+    keep_as_previous(layout, &replaced)?;
+    if let Some(role) = still_down {
+        return Err(Failure::refused(format!(
+            "wherry {version} is installed, but its {} has not come up",
+            role.word()
+        )));
     }
+    let stopped = [Role::Agent, Role::Server].into_iter().filter(|role| !roles.contains(role));
+    let stopped = stopped.filter(|role| processes::id(layout, *role).is_some());
+    session.terminal.notes(stopped.map(|role| format!("the {} did not run, and was not started", role.word())));
     let how = if outdated.is_empty() { "already" } else { "now" };
     session.terminal.line(&format!("this host {how} has wherry {version}, in {}", installation.program.display()))?;
     Ok(Exit::Done)
@@ -122,26 +134,6 @@ async fn survey(host: &Supervisor, roles: &[Role], new: &Path) -> (Vec<Outdated>
     (outdated, old)
 }
 
-fn version_of(program: &Path) -> String {
-    use std::os::unix::process::CommandExt;
-    let said =
-        Command::new(program).arg0("ctl").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
-    match String::from_utf8_lossy(&said).split_whitespace().nth(1).unwrap_or_default() {
-        "0.1.0" => "0.1.0 or 0.2.0".to_owned(),
-        version => version.to_owned(),
-    }
-}
-
-fn check_order(old: &Path, new: &Path, args: &ClusterUpgradeArgs) -> Result<(), Failure> {
-    let numbers = |version: &str| Vec::from_iter(version.split(['.', ' ', '-']).map_while(|n| n.parse::<u64>().ok()));
-    let (old, new) = (version_of(old), version_of(new));
-    if numbers(&new) < numbers(&old) && !args.undo && !args.force {
-        return Err(Failure::refused(format!("this host runs wherry {old}, which is later than {new}"))
-            .hint("`wherry cluster upgrade --undo` on the host goes back to the program that it had before"));
-    }
-    Ok(())
-}
-
 async fn back_up(session: &mut Session, layout: &Layout) -> Result<(), Failure> {
     let client = Client::connect(&layout.api_socket()).await.map_err(Failure::from);
     let file = super::upgrade_backup::save(client, &layout.log).await?;
@@ -155,7 +147,7 @@ fn install(host: &Supervisor, installation: &Installation, program: &Path) -> Re
         return Ok(());
     }
     let mut config = systemd::read_config()?;
-    if processes::id(&host.layout, Role::Server).is_none() {
+    if !host.has_server() {
         config.forbid_server();
     }
     systemd::write_config(&config)
@@ -197,7 +189,7 @@ async fn server_is_ready(layout: &Layout) -> Result<(), String> {
     }
 }
 
-/// Returns the failure to report. If the old program does not come up either, it cannot read what the new one wrote.
+/// Returns the failure to report.
 async fn put_back(
     session: &mut Session,
     host: &Supervisor,
@@ -206,29 +198,43 @@ async fn put_back(
     failure: Failure,
 ) -> Failure {
     let Failure { message, detail, hints, .. } = failure;
+    let with_cause =
+        |exit, outcome: &str| Failure { detail, hints, ..Failure::new(exit, format!("{outcome}: {message}")) };
     if !old.is_file() {
-        return Failure { detail, hints, ..Failure::refused(message) };
+        return with_cause(Exit::Refused, "the program has not come up");
     }
     session.terminal.say("it has not come up; putting the old program back");
-    let mut steps = async || {
-        install(host, &Installation::of(&host.layout), old)?;
-        let mut outcome = Ok(());
-        // The server first, since the agent may need it.
-        for program in touched.iter().rev() {
-            outcome = outcome.and(restart(session, host, program).await);
-        }
-        outcome.and_then(|()| discard(old))
+    let Err(of_old) = switch_to(session, host, touched, old).await else {
+        let _ = discard(old);
+        return with_cause(Exit::RolledBack, "the program has not come up, and this host runs its old program again");
     };
-    match steps().await {
-        Ok(()) => {
-            let message =
-                format!("{} has not come up, and this host runs its old program again: {message}", new.display());
-            Failure { detail, hints, ..Failure::new(Exit::RolledBack, message) }
-        }
-        Err(second) => Failure { detail, hints, ..Failure::refused(format!("neither program comes up: {message}")) }
-            .lines([format!("the old one, which is installed again: {second}")])
-            .hint("containers keep running; `wherry doctor --local` checks this host"),
+    // A new server that ran even for a moment may have raised the data format. Then only it can open the data.
+    session.terminal.say("the old program has not come up either; trying the new one again");
+    let again = switch_to(session, host, touched, new).await;
+    let _ = keep_as_previous(&host.layout, old);
+    let outcome = match again {
+        Ok(()) => "this host runs the new program, but only since the second attempt",
+        Err(_) => "neither program comes up; the new one is installed, and containers keep running",
+    };
+    with_cause(Exit::Refused, outcome)
+        .lines([format!("the old program: {of_old}")])
+        .hint("`wherry doctor --local` checks this host")
+}
+
+async fn switch_to(session: &mut Session, host: &Supervisor, touched: &[Outdated], file: &Path) -> Result<(), Failure> {
+    install(host, &Installation::of(&host.layout), file)?;
+    // The server first, since the agent needs it. If that fails, the agent is left as it is.
+    for program in touched.iter().rev() {
+        restart(session, host, program).await?;
     }
+    Ok(())
+}
+
+fn keep_as_previous(layout: &Layout, replaced: &Path) -> Result<(), Failure> {
+    if replaced.is_file() {
+        files::copy_program(replaced, &layout.previous_program())?;
+    }
+    discard(replaced)
 }
 
 fn discard(program: &Path) -> Result<(), Failure> {

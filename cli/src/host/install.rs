@@ -2,7 +2,9 @@
 //!
 //! All of them are in the program, so a host needs only that one file. Nothing is started here.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::files::{self, cannot};
 use super::layout::Layout;
@@ -94,6 +96,28 @@ impl Installation {
         self.previous.ancestors().skip(1).take(2).for_each(|dir| drop(std::fs::remove_dir(dir)));
         Ok(())
     }
+}
+
+/// As the program prints it; empty if it does not run.
+pub fn version_of(program: &Path) -> String {
+    let said =
+        Command::new(program).arg0("ctl").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
+    match String::from_utf8_lossy(&said).split_whitespace().nth(1).unwrap_or_default() {
+        "0.1.0" => "0.1.0 or 0.2.0".to_owned(),
+        version => version.to_owned(),
+    }
+}
+
+/// Refuses to replace a program by an earlier one, which may be unable to read the host's data.
+pub fn check_order(old: &Path, new: &Path) -> Result<(), Failure> {
+    let numbers = |version: &str| Vec::from_iter(version.split(['.', ' ', '-']).map_while(|n| n.parse::<u64>().ok()));
+    let (old, new) = (version_of(old), version_of(new));
+    if numbers(&new) < numbers(&old) {
+        return Err(Failure::refused(format!("this host has wherry {old}, which is later than {new}")).hint(
+            "use the host's own `wherry`; `wherry cluster upgrade --undo` goes back to the program that it had before",
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

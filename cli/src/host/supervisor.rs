@@ -54,6 +54,13 @@ impl Supervisor {
         Ok(self)
     }
 
+    /// Also if the server's unit has been given a data directory that ctl does not know.
+    pub fn has_server(&self) -> bool {
+        let unit = || self.has_units.then(|| systemd::state(Role::Server));
+        processes::id(&self.layout, Role::Server).is_some()
+            || unit().is_some_and(|unit| unit.is_wanted || unit.is_enabled)
+    }
+
     pub fn pid(&self, role: Role) -> Option<i32> {
         if self.has_units { systemd::state(role).pid } else { processes::running(&self.layout, role) }
     }

@@ -121,12 +121,21 @@ impl RemoteHost {
         Ok(())
     }
 
+    /// Whether the host is a member, and all its programs work. The cluster notices a stopped agent only later.
+    pub fn runs_all(&self) -> bool {
+        self.report.is_member() && !self.problems().any(|finding| ["agent", "server"].contains(&&*finding.check))
+    }
+
     pub fn problems(&self) -> impl Iterator<Item = &Finding> {
         self.report.findings.iter().filter(|finding| finding.level != Level::Ok)
     }
 
     pub fn show_problems(&self, session: &mut Session) {
-        session.terminal.notes(self.problems().flat_map(|finding| findings::lines(self.name(), finding)));
+        self.problems().for_each(|finding| self.show(session, finding));
+    }
+
+    fn show(&self, session: &mut Session, finding: &Finding) {
+        session.terminal.say(&findings::lines(self.name(), finding).join("\n"));
     }
 
     /// Runs the commands that solve the host's problems, if the user agrees. Fails if an error remains.
@@ -139,7 +148,7 @@ impl RemoteHost {
             let Some(finding) = self.problems().find(is_untried).cloned() else { break };
             tried.push(finding.command.clone());
             if !shown.contains(&finding) {
-                session.terminal.notes(findings::lines(self.name(), &finding));
+                self.show(session, &finding);
             }
             if yes || session.agrees(&format!("{}: run the command for {} there?", self.name(), finding.check)) {
                 session.terminal.say(&format!("{}: setting up {}", self.name(), finding.check));

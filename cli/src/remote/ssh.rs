@@ -77,11 +77,11 @@ impl Ssh {
     fn become_root(&mut self, session: &mut Session) -> Result<(), Failure> {
         self.privilege = Privilege::Sudo;
         let mut answer = self.run("true", io::empty())?;
-        if answer.code != 0 && answer.err.contains("password") {
+        if answer.code != 0 && ["password", "authentication"].iter().any(|word| answer.err.contains(word)) {
             let prompt = || session.terminal.say_inline(&format!("[sudo] password for {}: ", self.destination));
             if let Some(password) = crate::console::hidden_line(prompt) {
-                self.privilege =
-                    Privilege::SudoWithPassword(Zeroizing::new([password.trim_ascii_end(), b"\n"].concat()));
+                let typed = password.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
+                self.privilege = Privilege::SudoWithPassword(Zeroizing::new([typed, b"\n"].concat()));
                 answer = self.run("true", io::empty())?;
             }
         }

@@ -2,6 +2,7 @@
 
 use rustix::process::Signal;
 use tests::docker::cluster::Cluster;
+use tests::docker::dev::gone;
 use tests::docker::engine_kind::Engines;
 
 use super::setup::{eventually, three_servers};
@@ -19,6 +20,12 @@ fn a_server_takes_a_free_range_and_follows_its_new_address() {
     first.refuses("wherry cluster init --dir w --range 172.20.0.0/16", "cannot be changed");
     second.ok(&format!("{line} --name pi-2"));
     second.refuses(&line.replace("--dir w", "--dir other"), "was used 1 of 1 times");
+
+    let agent = second.process("agent");
+    let revoked =
+        first.ok("ctl token create server 2>said; ctl token revoke $(grep -oPm1 'token \\K\\w+(?=:)' said) >&2");
+    second.refuses(&format!("WHERRY_TOKEN={revoked} wherry cluster join 10.88.0.1 --dir w --label n=1"), "revoked");
+    assert!(!gone(agent), "a refused join has stopped the agent");
 
     first.ok("ip address flush dev wire; ip address add 10.88.0.9/24 dev wire; ip route add default via 10.88.0.254");
     let said = second.sh("wherry cluster join 10.88.0.9 --dir w").expect(4).err;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use rustix::process::Signal;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
@@ -71,6 +72,9 @@ fn a_laptop_sets_hosts_up_and_a_bad_upgrade_is_taken_back() {
     drop(taken);
     site.says(0, "ctl cluster add root@h1 --from old --dir w --name h1 --label 'place=rack 1; $HOME'");
     site.says(0, "ctl cluster add root@h2 --from old --dir w --name h2 --server");
+    // A repeat starts what has stopped, with its flags, although the cluster still counts the node as ready.
+    site.cluster.hosts[1].end("agent", Signal::TERM);
+    site.says(0, "ctl cluster add root@h1 --from old --dir w");
     let report: serde_json::Value = serde_json::from_str(&site.sh("ctl doctor -o json").expect(0).out).expect("JSON");
     let checks_docker = |host: &&serde_json::Value| host["findings"].to_string().contains("\"Docker 2");
     assert_eq!(report["hosts"].as_array().expect("hosts").iter().filter(checks_docker).count(), 3, "{report}");
