@@ -18,6 +18,8 @@ pub struct HostReport {
     /// The `wherry` that this host runs or has installed, and else where it would be installed.
     pub program: String,
     pub is_installed: bool,
+    /// The version of that program.
+    pub installed_version: String,
     /// Whether all that runs here is the program that made the report.
     pub is_current: bool,
 }
@@ -25,5 +27,10 @@ pub struct HostReport {
 impl HostReport {
     pub fn is_member(&self) -> bool {
         self.node.is_some() || self.server.is_some()
+    }
+
+    /// Whether the host stays on a program of 0.1.0 or 0.2.0, which lacks the flags for set-up over SSH.
+    pub fn keeps_early_program(&self) -> bool {
+        self.is_member() && self.installed_version.starts_with("0.1.")
     }
 }

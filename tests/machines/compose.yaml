@@ -2,7 +2,7 @@ name: app
 services:
   web:
     image: ${IMAGE}
-    command: [/shop, hello]
+    entrypoint: [/shop, hello]
     ports: ["8080:8080"]
     secrets: [password]
     healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1:8080/"], interval: 20s, timeout: 20s, start_period: 60s}
@@ -12,7 +12,7 @@ services:
   echo:
     image: ${IMAGE}
     init: true
-    command: [nc, -ll, -p, "7", -e, cat]
+    entrypoint: [nc, -ll, -p, "7", -e, cat]
     ports: ["7007:7"]
     volumes: ["data:/data"]
     deploy: {placement: {constraints: [node.hostname == host2]}}

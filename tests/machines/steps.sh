@@ -13,7 +13,7 @@ is_whole() {
 }
 
 has_web_on() {
-  ctl get tasks -p app -o json | jq -e --arg node "host$1" 'any(.items[]; .service == "app/web" and .node == $node)'
+  ctl get tasks -p app -o json | jq -e --arg node "host$1" 'any(.items[]; (.service | endswith("web")) and .node == $node)'
 }
 
 # Moves a replica of `web` to that machine, unless it has one.

@@ -82,8 +82,8 @@ pub struct HostArgs {
     /// Forget the flags of earlier runs on this host, which are kept otherwise
     #[arg(long)]
     pub reset_flags: bool,
-    /// Keep all of them also for an agent that is not running; for set-up over SSH
-    #[arg(long, hide = true)]
+    /// Without systemd: keep --allow, --label and --docker also if the agent is not running, as after a boot
+    #[arg(long, conflicts_with = "reset_flags")]
     pub keep_flags: bool,
 }
 
@@ -167,7 +167,7 @@ pub struct ClusterUpgradeArgs {
     /// Upgrade this host, to this program [default if no hosts are known]
     #[arg(long, conflicts_with_all = ["hosts", "from"])]
     pub local: bool,
-    /// Put back the program that this host had before its last upgrade
+    /// On a host: put back the program that it had before its last upgrade or undo
     #[arg(long, conflicts_with_all = ["hosts", "from"])]
     pub undo: bool,
     /// Do not save the cluster's state first

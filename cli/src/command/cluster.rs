@@ -20,7 +20,7 @@ use super::restore;
 use crate::args::{ClusterInitArgs, ClusterJoinArgs, HostArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
-use crate::host::layout::{Layout, Role, ServerLocation, next_line};
+use crate::host::layout::{JOINED_AS_SERVER, Layout, Role, ServerLocation, next_line};
 use crate::host::processes::{self, Launch};
 use crate::host::supervisor::Supervisor;
 use crate::host::{agent_files, files, saved_flags};
@@ -32,8 +32,6 @@ use crate::token_text;
 /// For a node that the cluster knows already. Long enough for an election.
 const SESSION_WITHIN: Duration = Duration::from_secs(20);
 const TOKEN_VALID: Duration = Duration::from_secs(3_600);
-/// In the server's directory: `join` started this server, and does again without a token.
-const JOINED_AS_SERVER: &str = "joined-as-server";
 
 pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit, Failure> {
     if !args.source.from.is_empty() {
@@ -182,7 +180,7 @@ async fn join_as_node(
             config.forbid_server();
         }
     })?;
-    save_flags(host, &flags).await?;
+    save_flags(session, host, &flags).await?;
     let mut words = layout.agent_words(&location, &flags);
     if !host.has_units {
         words.extend(

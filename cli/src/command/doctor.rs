@@ -138,7 +138,7 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     findings
 }
 
-/// From the node's state and conditions, which is what `ctl why` reads too.
+/// From the node's state and conditions, which `ctl why` reads too. The text of a condition has its own remedy.
 fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
     let why = format!("see `ctl why node {name}`");
     let state = format!("it is {}{}{}", node.state, if node.reason.is_empty() { "" } else { ": " }, node.reason);
@@ -160,7 +160,7 @@ fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
         ("certificate", Level::Warning, conditions.certificate_problem),
     ];
     let problems = others.into_iter().chain(ports).chain(gateway).filter(|(.., problem)| !problem.is_empty());
-    findings.extend(problems.map(|(check, level, problem)| Finding::new(check, level, problem).remedy(&why)));
+    findings.extend(problems.map(|(check, level, problem)| Finding::new(check, level, problem)));
     findings
 }
 
@@ -175,7 +175,14 @@ fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
         Some(check) if !check.problem.is_empty() => unchecked(&format!("it {}", check.problem)),
         Some(check) => {
             let clock = Finding::of_clock(check.clock_offset_ms, "the leader's");
-            check.findings.into_iter().filter_map(|finding| finding.try_into().ok()).chain([clock]).collect()
+            let findings = check.findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok());
+            // Only the host commands know how a host without systemd is started.
+            let at_boot = "`sudo wherry doctor --local` there prints the command to run at each boot";
+            let is_about_boot = |finding: &Finding| finding.check == "system" && finding.level != Level::Ok;
+            findings
+                .map(|finding| if is_about_boot(&finding) { finding.remedy(at_boot) } else { finding })
+                .chain([clock])
+                .collect()
         }
     }
 }

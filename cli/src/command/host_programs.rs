@@ -66,8 +66,16 @@ pub(super) fn agent_flags(host: &Supervisor, args: &HostArgs) -> Result<AgentOpt
 }
 
 /// Without systemd: saves the flags, and ends an agent that has others, so that it is started anew.
-pub(super) async fn save_flags(host: &Supervisor, flags: &AgentOptions) -> Result<(), Failure> {
-    if !host.has_units && saved_flags::earlier(host)?.as_ref() != Some(flags) {
+pub(super) async fn save_flags(session: &mut Session, host: &Supervisor, flags: &AgentOptions) -> Result<(), Failure> {
+    let earlier = saved_flags::earlier(host)?;
+    if !host.has_units && earlier.as_ref() != Some(flags) {
+        let earlier = earlier.unwrap_or_default();
+        for (flag, had, has) in [("--allow", earlier.allow, &flags.allow), ("--label", earlier.labels, &flags.labels)] {
+            let dropped = (has.is_empty() && !had.is_empty()).then(|| had.join(","));
+            session
+                .terminal
+                .notes(dropped.map(|had| format!("the agent no longer has {flag} {had}; pass it again to keep it")));
+        }
         host.stop(Role::Agent).await?;
         saved_flags::write(&host.layout, flags)?;
     }
@@ -109,7 +117,7 @@ pub(super) async fn start_both(
         // The server has read it, if there was one.
         files::remove(&layout.run.join(TOKEN_FILE))?;
         answered?;
-        save_flags(host, &flags).await?;
+        save_flags(session, host, &flags).await?;
         saved_flags::write_listen(layout, plan.listen)?;
         let agent = Launch::new(layout.agent_words(&ServerLocation::Here, &flags));
         started.push(start(session, host, Role::Agent, &program, &agent).await?);

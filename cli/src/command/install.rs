@@ -70,6 +70,6 @@ pub async fn uninstall(session: &mut Session, args: &InstallArgs) -> Result<Exit
     if host.is_some_and(|host| host.has_units) {
         systemd::reload()?;
     }
-    session.terminal.line("uninstalled; containers, volumes and the cluster's data are left as they are")?;
+    session.terminal.line("uninstalled; no container, volume or data directory was removed")?;
     Ok(Exit::Done)
 }

@@ -15,6 +15,7 @@ use crate::args::{ClusterAddArgs, ClusterInitArgs, HostArgs};
 use crate::client::Client;
 use crate::context::Contexts;
 use crate::exit::{Exit, Failure};
+use crate::host_report::HostReport;
 use crate::output::shell_word;
 use crate::remote::address_book::{Address, AddressBook};
 use crate::remote::host::RemoteHost;
@@ -52,11 +53,8 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
         let of_ssh = host.ssh.address.filter(|ip| ip.is_ipv4() && !ip.is_loopback() && host.report.listen.is_none());
         flags.extend(listen.or(of_ssh).map(|ip| format!("--listen={ip}")));
         let program = install(&host)?;
-        flags.extend(host.report.is_current.then(|| "--keep-flags".to_owned()));
-        flags.extend(
-            (host.report.is_current || !host.report.is_member() || !host.report.is_installed)
-                .then(|| "--no-token".to_owned()),
-        );
+        flags.extend(keep_flags(&host.report, &args.host));
+        flags.extend((!host.report.keeps_early_program()).then(|| "--no-token".to_owned()));
         session.terminal.say(&format!("{destination}: starting the server and the agent"));
         host.change(&program, &["cluster", "init"], &flags, "")?;
         host.look()?;
@@ -139,8 +137,10 @@ pub async fn add(session: &mut Session, args: &ClusterAddArgs) -> Result<Exit, F
         join(session, &client, host, &servers, args).await?;
         remember(session, &client, host).await?;
         let node = until_ready(&client, host, args.server).await?;
-        let (name, kind) =
-            (node.info.unwrap_or_default().hostname, if args.server { "a node and a server" } else { "a node" });
+        let (name, kind) = (
+            node.info.unwrap_or_default().hostname,
+            if host.report.server.is_some() { "a node and a server" } else { "a node" },
+        );
         session.terminal.line(&format!("{} has joined as {name}, {kind}", host.name()))?;
         session.terminal.notes(Some(node.reason).filter(|reason| !reason.is_empty()));
     }
@@ -171,7 +171,7 @@ async fn join(
     if !host.report.is_member() && !is_typed("--allow") {
         flags.push("--allow=cluster".to_owned());
     }
-    flags.extend(host.report.is_current.then(|| "--keep-flags".to_owned()));
+    flags.extend(keep_flags(&host.report, &args.host));
     let program = install(host)?;
     session.terminal.say(&format!("{}: joining", host.name()));
     // Also for a server that has one: with its token, `join` starts both programs.
@@ -235,6 +235,11 @@ fn check_flags(args: &HostArgs, is_server: bool) -> Vec<String> {
     let docker = args.docker.iter().filter(|_| is_typed("--docker")).map(|docker| format!("--docker={docker}"));
     let port = args.wireguard_port.map(|port| format!("--wireguard-port={port}"));
     docker.chain(port).chain(is_server.then(|| "--server".to_owned())).collect()
+}
+
+/// Without systemd, a host whose agent is stopped would forget its permissions and labels.
+fn keep_flags(report: &HostReport, args: &HostArgs) -> Option<String> {
+    (!args.reset_flags && !report.keeps_early_program()).then(|| "--keep-flags".to_owned())
 }
 
 fn host_flags(args: &HostArgs) -> Vec<String> {

@@ -85,15 +85,20 @@ impl Installation {
     }
 
     pub fn remove(&self) -> Result<(), Failure> {
-        let mut paths = vec![self.previous.clone(), self.program.clone()];
+        let mut paths = vec![self.program.clone()];
         paths.extend(self.owns_ctl().then(|| self.program.with_file_name("ctl")));
         if let Some(root) = &self.root {
             paths.extend(UNITS.map(|(path, _)| root.join(path)));
             paths.extend(COMPLETIONS.iter().filter(|_| self.owns_ctl()).map(|(_, path)| root.join(path)));
         }
         paths.iter().try_for_each(|path| files::remove(path))?;
-        // Only if they are empty.
-        self.previous.ancestors().skip(1).take(2).for_each(|dir| drop(std::fs::remove_dir(dir)));
+        // With the copies that an interrupted set-up or upgrade has left. Directories go only if they are empty.
+        let Some(earlier) = self.previous.ancestors().nth(2) else { return Ok(()) };
+        for dir in ["previous", "replaced", "incoming"].map(|name| earlier.join(name)) {
+            files::remove(&dir.join("wherry"))?;
+            let _ = std::fs::remove_dir(dir);
+        }
+        let _ = std::fs::remove_dir(earlier);
         Ok(())
     }
 }

@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 /// Where the units expect the program.
 pub const PROGRAM: &str = "/usr/local/bin/wherry";
 
+/// In the server's directory: `join` started this server, and does again without a token.
+pub const JOINED_AS_SERVER: &str = "joined-as-server";
+
 /// The two programs of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {

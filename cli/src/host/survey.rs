@@ -5,13 +5,15 @@ use std::path::PathBuf;
 use proto::finding::{Finding, Level};
 
 use super::files::have_same_content;
-use super::layout::Role;
+use super::install::version_of;
+use super::layout::{JOINED_AS_SERVER, Role};
 use super::supervisor::Supervisor;
 use super::{agent_files, processes, saved_flags};
 use crate::args::HostSelection;
 use crate::dev::checks::{self, HostPlan};
 use crate::exit::Failure;
 use crate::host_report::HostReport;
+use crate::output::shell_word;
 use crate::time::now_ms;
 
 pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostReport, Failure> {
@@ -28,9 +30,19 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
     };
     let docker = asked.docker.as_deref().or(earlier.docker.as_deref()).unwrap_or(checks::DOCKER_DEFAULT);
     let mut findings = checks::host(docker, &plan).await;
+    let start = start_command(host, asked, server.is_some());
+    let is_about_boot = |finding: &&mut Finding| finding.check == "system" && finding.level != Level::Ok;
+    if let Some(finding) = findings.iter_mut().find(is_about_boot).filter(|_| plan.is_set_up) {
+        finding.remedy = format!("have your init system run `{start}` at each boot");
+    }
+    let listen = saved_flags::listen(host);
+    if let Some(gone) = listen.filter(|ip| server.is_some() && std::net::UdpSocket::bind((*ip, 0)).is_err()) {
+        let message = format!("the server listens on {gone}, which is no longer an address of this host");
+        findings.push(Finding::new("server", Level::Warning, message).remedy(format!("run `{start} --listen NEW`")));
+    }
     let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
         let executable = host.executable(role);
-        findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some())));
+        findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some(), &start)));
         executable
     });
     let running: Vec<PathBuf> = running.into_iter().flatten().collect();
@@ -41,9 +53,10 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
         version: proto::hello::VERSION.to_owned(),
         is_current: compared.iter().all(|file| have_same_content(file, "/proc/self/exe".as_ref())),
         is_installed: program.is_file(),
+        installed_version: version_of(&program),
         program: program.display().to_string(),
         socket: layout.api_socket().display().to_string(),
-        listen: saved_flags::listen(host),
+        listen,
         at_unix_ms: now_ms(),
         findings,
         node,
@@ -51,13 +64,26 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
     })
 }
 
+/// The command that starts this host's programs as they were.
+fn start_command(host: &Supervisor, asked: &HostSelection, has_server: bool) -> String {
+    let verb = match has_server && !host.layout.server.join(JOINED_AS_SERVER).exists() {
+        true => "init".to_owned(),
+        false => {
+            let servers = agent_files::identity(&host.layout).map(|identity| identity.servers.join(","));
+            format!("join {}", shell_word(servers.as_deref().unwrap_or("SERVER")))
+        }
+    };
+    let dir = asked.dir.as_ref().map(|_| format!(" --dir {}", shell_word(&host.layout.log.to_string_lossy())));
+    format!("wherry cluster {verb}{}{}", dir.unwrap_or_default(), if host.has_units { "" } else { " --keep-flags" })
+}
+
 /// Only a warning, because setting the host up or upgrading it may be the cure.
-fn of_program(host: &Supervisor, role: Role, runs: bool) -> Finding {
+fn of_program(host: &Supervisor, role: Role, runs: bool, start: &str) -> Finding {
     let (name, problem) = (role.word(), |message| Finding::new(role.word(), Level::Warning, message));
     match agent_files::session(&host.layout) {
         _ if !runs && host.has_units => problem(format!("the {name} does not run"))
             .remedy(format!("see `journalctl -u {0}`, and run `systemctl start {0}`", role.unit())),
-        _ if !runs => problem(format!("the {name} does not run")).remedy("run `wherry cluster init` or `join` again"),
+        _ if !runs => problem(format!("the {name} does not run")).remedy(format!("run `{start}`")),
         Some(Err(why)) if role == Role::Agent => problem(format!("the agent has no session: {why}"))
             .remedy("check that a server runs, and that this host reaches its port 7421"),
         _ => Finding::new(name, Level::Ok, format!("the {name} runs")),

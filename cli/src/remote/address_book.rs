@@ -57,7 +57,7 @@ impl AddressBook {
             let mut file = tempfile::NamedTempFile::new_in(dir)?;
             file.write_all(&serde_json::to_vec_pretty(&entries)?)?;
             file.as_file().sync_all()?;
-            io::Result::Ok(drop(file.persist(&self.path)?))
+            file.persist(&self.path).map(drop).map_err(io::Error::from)
         };
         write().map_err(|error| Failure::refused(format!("cannot write {}: {error}", self.path.display())))
     }

@@ -37,6 +37,13 @@ impl Programs {
         if !source.sha256.is_empty() && source.sha256.len() != source.from.len() {
             return Err(Failure::usage("give --sha256 once for each --from, or not at all"));
         }
+        if let Some(wrong) =
+            source.sha256.iter().find(|hex| hex.len() != 64 || !hex.chars().all(|c| c.is_ascii_hexdigit()))
+        {
+            return Err(Failure::usage(format!(
+                "`{wrong}` is not a SHA-256 checksum, which has 64 hexadecimal digits"
+            )));
+        }
         let scratch = tempfile::tempdir().map_err(unreadable("a temporary directory"))?;
         let mut all = Vec::new();
         for (at, from) in source.from.iter().enumerate() {

@@ -16,6 +16,7 @@ use crate::session::Session;
 const SSH_FAILED: i32 = 255;
 /// A login script may print before the command does.
 const OUTPUT_MARK: &str = "-- wherry --";
+const PASSWORD_ATTEMPTS: usize = 3;
 const LINES_SHOWN: usize = 25;
 
 #[derive(Debug)]
@@ -77,20 +78,21 @@ impl Ssh {
     fn become_root(&mut self, session: &mut Session) -> Result<(), Failure> {
         self.privilege = Privilege::Sudo;
         let mut answer = self.run("true", io::empty())?;
-        if answer.code != 0 && ["password", "authentication"].iter().any(|word| answer.err.contains(word)) {
-            let prompt = || session.terminal.say_inline(&format!("[sudo] password for {}: ", self.destination));
-            if let Some(password) = crate::console::hidden_line(prompt) {
-                let typed = password.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
-                self.privilege = Privilege::SudoWithPassword(Zeroizing::new([typed, b"\n"].concat()));
-                answer = self.run("true", io::empty())?;
+        let mut hint = "log in as root, or as a user who may use sudo";
+        for _ in 0..PASSWORD_ATTEMPTS {
+            if answer.code == 0 || !["password", "uthentication"].iter().any(|word| answer.err.contains(word)) {
+                break;
             }
+            let prompt = || session.terminal.say_inline(&format!("[sudo] password for {}: ", self.destination));
+            let Some(line) = crate::console::hidden_line(prompt) else {
+                hint = "sudo needs a password there, which ctl asks for only on a terminal";
+                break;
+            };
+            let typed = line.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
+            self.privilege = Privilege::SudoWithPassword(Zeroizing::new([typed, b"\n"].concat()));
+            answer = self.run("true", io::empty())?;
         }
-        if answer.code == 0 {
-            return Ok(());
-        }
-        Err(self
-            .failure("becoming root", &answer)
-            .hint("log in as root, or as a user who may use sudo; its password is asked for only on a terminal"))
+        if answer.code == 0 { Ok(()) } else { Err(self.failure("becoming root", &answer).hint(hint)) }
     }
 
     /// The name or address that ssh connects to, after its configuration.
@@ -120,7 +122,7 @@ impl Ssh {
             Privilege::Login => (shell, &[][..]),
             Privilege::Sudo => (format!("env LC_ALL=C sudo -n {shell}"), &[][..]),
             // With -k it always reads the password, which the command would get otherwise.
-            Privilege::SudoWithPassword(password) => (format!("sudo -k -S -p '' {shell}"), &password[..]),
+            Privilege::SudoWithPassword(password) => (format!("env LC_ALL=C sudo -k -S -p '' {shell}"), &password[..]),
         };
         let mut command = self.command();
         command

@@ -31,6 +31,13 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
     };
     vec![
         ("report-inventory-11", Command::ReportInventory { node, inventory: Box::new(inventory()) }),
+        (
+            "report-shutdown-11",
+            Command::ReportConditions {
+                node,
+                conditions: proto::node::NodeConditions { shutting_down: true, ..Default::default() },
+            },
+        ),
         ("use-volume-11", Command::ChangeVolume { volume, action: VolumeAction::Use }),
         ("share-volume-11", grant(Grantee::Project(spec.name.clone()))),
         ("allow-writer-11", grant(Grantee::Writer("saver".to_owned()))),
