@@ -85,7 +85,8 @@ impl Server {
     /// Applies a project of that name with services `web` and `db`, once the server answers.
     fn apply(&self, project: &str) {
         let file = self.dir.path().join(format!("{project}.yaml"));
-        let text = format!("name: {project}\nservices:\n  web:\n    image: a\n  db:\n    image: a\n");
+        // Not a name of hexadecimal digits, which Docker takes for the start of any image's id.
+        let text = format!("name: {project}\nservices:\n  web:\n    image: none:1\n  db:\n    image: none:1\n");
         std::fs::write(&file, text).expect("writes");
         let begun = Instant::now();
         loop {
