@@ -83,7 +83,9 @@ fn serve(mut client: UnixStream, engine: &Path, faults: &Arc<Faults>) -> std::io
         let mut piece = [0; 16 << 10];
         while let Ok(count @ 1..) = from.read(&mut piece) {
             let text = String::from_utf8_lossy(&piece[..count]);
-            if text.lines().next().is_some_and(|line| line.starts_with("GET ") && line.contains("/events")) {
+            // With `until` it is a question about the past, whose answer is no announcement.
+            let is_live = |line: &str| line.starts_with("GET ") && line.contains("/events") && !line.contains("until=");
+            if text.lines().next().is_some_and(is_live) {
                 heard.store(true, Ordering::SeqCst);
             }
             if to.write_all(&piece[..count]).is_err() {
