@@ -326,8 +326,11 @@ impl Session {
                     tracing::warn!(node = %self.node, "the agent missed an assignment or endpoint update; resending");
                     self.news.notify_one();
                 }
-                let state = self.dispatcher.state.borrow().clone();
-                let left = crate::engine::shutdown::tasks_to_hand_over(&state, self.node);
+                // Every node sends this every second: copy State only for one that shuts down.
+                let state = Some(self.dispatcher.state.borrow())
+                    .filter(|state| state.is_node_shutting_down(self.node))
+                    .map(|state| state.clone());
+                let left = state.and_then(|state| crate::engine::shutdown::tasks_to_hand_over(&state, self.node));
                 let tasks_to_hand_over = left.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
                 self.send(ToAgent::Heartbeat(v1::HeartbeatEcho { number: beat.number, tasks_to_hand_over })).await;
                 return Ok(());
