@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::io;
+use std::path::Path;
 
 use compose::Problem;
 
@@ -128,6 +129,11 @@ impl Failure {
         self.detail.extend(lines);
         self
     }
+}
+
+/// Words the error of an operation on a file: `cannot VERB PATH: CAUSE`.
+pub fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
 }
 
 /// A broken pipe (`ctl ps | head -1`) exits quietly; other output errors are reported.

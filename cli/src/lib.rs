@@ -25,6 +25,7 @@ pub mod name;
 pub mod output;
 pub mod paths;
 mod platform;
+mod private_file;
 #[cfg(target_os = "linux")]
 pub mod process;
 mod remote;

@@ -3,14 +3,15 @@
 //! A file is there whole or not at all. Older ones are deleted only after the new one is synced and `--exec` succeeded.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, is_separator};
 use std::process::Stdio;
 use std::time::Duration;
 
 use crate::args::ServerBackupArgs;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, cannot};
 use crate::platform::files;
+use crate::private_file;
 use crate::session::Session;
 
 const EXTENSION: &str = ".backup";
@@ -51,7 +52,7 @@ async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Resu
     let prefix = format!("wherry-{}-", summary.cluster);
     let name = format!("{prefix}{}{EXTENSION}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ"));
     let file = if to.is_dir() { to.join(&name) } else { to.to_owned() };
-    write_whole(&file, &content).map_err(cannot("write", &file))?;
+    private_file::write(&file, &content).map_err(cannot("write", &file))?;
     session.terminal.line(&file.display().to_string())?;
     session.terminal.notes(files::privacy_warning(&file));
     let (revision, key) = (summary.revision, summary.sealing_key);
@@ -62,14 +63,6 @@ async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Resu
         exec(command, &file).await.map_err(|e| Failure::refused(format!("the command of --exec failed: {e}")))?;
     }
     args.keep.map_or(Ok(()), |keep| prune(to, &prefix, &name, keep)).map_err(cannot("delete old backups in", to))
-}
-
-fn write_whole(path: &Path, content: &[u8]) -> io::Result<()> {
-    let unfinished = path.with_added_extension(format!("{}.tmp", std::process::id()));
-    let mut file = files::private_file().create_new(true).open(&unfinished)?;
-    let written = file.write_all(content).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&unfinished, path));
-    written.inspect_err(|_| drop(fs::remove_file(&unfinished)))?;
-    files::sync_directory(path.parent().unwrap_or(path))
 }
 
 async fn exec(command: &str, file: &Path) -> io::Result<()> {
@@ -91,8 +84,4 @@ fn prune(dir: &Path, prefix: &str, newest: &str, keep: u32) -> io::Result<()> {
         names.filter(|name| name.starts_with(prefix) && name.ends_with(EXTENSION) && name != newest).collect();
     older.sort();
     older.iter().rev().skip(keep as usize - 1).try_for_each(|name| fs::remove_file(dir.join(name)))
-}
-
-fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
-    move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
 }

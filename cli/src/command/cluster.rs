@@ -13,7 +13,7 @@ use proto::peer::{AGENTS_PORT, with_port};
 use proto::v1;
 
 use super::host_programs::{
-    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, check, is_own, listen_address, local_ctl, save_flags,
+    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, check, listen_address, local_ctl, save_flags,
     save_token, start, start_both, supervisor,
 };
 use super::restore;
@@ -23,6 +23,7 @@ use crate::exit::{Exit, Failure};
 use crate::host::layout::{JOINED_AS_SERVER, Layout, Role, ServerLocation, next_line};
 use crate::host::processes::{self, Launch};
 use crate::host::supervisor::Supervisor;
+use crate::host::survey::is_own;
 use crate::host::{agent_files, files, saved_flags};
 use crate::output::shell_word;
 use crate::output::style::{DIM, paint};

@@ -19,6 +19,7 @@ use crate::host::install::{Installation, check_order};
 use crate::host::layout::{AgentOptions, Layout, Role, ServerLocation};
 use crate::host::processes::{self, Launch};
 use crate::host::supervisor::{Started, Supervisor};
+use crate::host::survey::is_own;
 use crate::host::units::UnitConfig;
 use crate::host::{agent_files, files, saved_flags, systemd};
 use crate::session::Session;
@@ -261,10 +262,6 @@ pub(super) fn local_ctl(host: &HostArgs, layout: &Layout) -> String {
 pub(super) fn save_token(dir: &Path, token: &str) -> Result<PathBuf, Failure> {
     let path = dir.join(TOKEN_FILE);
     files::write(&path, token.as_bytes(), 0o600).map(|()| path)
-}
-
-pub(super) fn is_own(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// The address for this host's server: the one that was `given`, the one that it had, or the one that leads `towards`.

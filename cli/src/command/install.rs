@@ -1,13 +1,13 @@
 //! `wherry cluster install` and `uninstall`: put the program and its units on this host, or take them off it.
 
-use super::host_programs::supervisor;
+use super::host_programs::{check_root, supervisor};
 use crate::args::InstallArgs;
-use crate::dev::{self, checks};
-use crate::exit::{Exit, Failure};
+use crate::dev;
+use crate::exit::{Exit, Failure, cannot};
 use crate::host::install::Installation;
 use crate::host::layout::Role;
 use crate::host::supervisor::Supervisor;
-use crate::host::{agent_files, files, processes, systemd};
+use crate::host::{agent_files, processes, systemd};
 use crate::session::Session;
 
 /// The installation, and unless that is only staged below `DESTDIR`, what runs it.
@@ -15,7 +15,7 @@ fn places(session: &Session, args: &InstallArgs) -> Result<(Installation, Option
     if let Some(root) = session.env.get("DESTDIR").filter(|root| !root.is_empty() && args.dir.is_none()) {
         return Ok((Installation::staged_in(&session.dir.join(root)), None));
     }
-    checks::root("a host's agent", "run it with sudo, or as root")?;
+    check_root()?;
     let host = supervisor(session, args.dir.as_deref()).with_configured_dirs()?;
     Ok((Installation::of(&host.layout), Some(host)))
 }
@@ -63,7 +63,7 @@ pub async fn uninstall(session: &mut Session, args: &InstallArgs) -> Result<Exit
         }
         let agent = &host.layout.agent;
         if agent.is_dir() {
-            dev::cluster::remove_dataplane(agent).await.map_err(files::cannot("remove the network rules of", agent))?;
+            dev::cluster::remove_dataplane(agent).await.map_err(cannot("remove the network rules of", agent))?;
         }
     }
     installation.remove()?;

@@ -1,10 +1,10 @@
 //! The backup that `cluster upgrade` takes before it changes anything.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use crate::client::Client;
-use crate::exit::Failure;
+use crate::exit::{Failure, cannot};
+use crate::private_file;
 
 /// Saves the cluster's state in `backups/` below `dir`, in a file that only its owner can read.
 pub(super) async fn save(client: Result<Client, Failure>, dir: &Path) -> Result<PathBuf, Failure> {
@@ -12,13 +12,7 @@ pub(super) async fn save(client: Result<Client, Failure>, dir: &Path) -> Result<
         let (summary, content) = client?.backup().await?;
         let (dir, now) = (dir.join("backups"), jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
         let path = dir.join(format!("before-upgrade-{}-{now}.backup", summary.cluster));
-        let write = || {
-            std::fs::create_dir_all(&dir)?;
-            let mut file = tempfile::NamedTempFile::new_in(&dir)?;
-            file.write_all(&content)?;
-            file.persist(&path)?.sync_all()
-        };
-        write().map_err(|error| Failure::refused(format!("cannot write {}: {error}", path.display())))?;
+        private_file::write_with_directory(&path, &content).map_err(cannot("write", &path))?;
         Ok(path)
     };
     saved.await.map_err(|cause: Failure| {

@@ -14,8 +14,8 @@ use super::host_programs::{READY_WITHIN, check_root, impatient_client, superviso
 use crate::args::ClusterUpgradeArgs;
 use crate::client::Client;
 use crate::dev::checks;
-use crate::exit::{Exit, Failure};
-use crate::host::files::{self, cannot, have_same_content};
+use crate::exit::{Exit, Failure, cannot};
+use crate::host::files::{self, have_same_content};
 use crate::host::install::{Installation, check_order, version_of};
 use crate::host::layout::{Layout, Role};
 use crate::host::processes::{self, Launch};

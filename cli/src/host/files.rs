@@ -5,12 +5,8 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
-use crate::exit::Failure;
+use crate::exit::{Failure, cannot};
 use crate::process::file_id;
-
-pub fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
-    move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
-}
 
 /// Directories that are missing are made. They are private if the file is.
 pub fn write(path: &Path, mut content: impl Read, mode: u32) -> Result<(), Failure> {

@@ -6,11 +6,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::files::{self, cannot};
+use super::files;
 use super::layout::Layout;
 use crate::args::Shell;
 use crate::complete;
-use crate::exit::Failure;
+use crate::exit::{Failure, cannot};
 
 const UNITS: [(&str, &str); 3] = [
     ("etc/systemd/system/wherry-server.service", include_str!("../../../packaging/systemd/wherry-server.service")),

@@ -14,9 +14,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
-use super::files::cannot;
 use super::layout::{Layout, Role};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, cannot};
 use crate::process::file_id;
 
 /// How long to wait for a process to exit after SIGTERM.

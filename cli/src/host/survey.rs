@@ -36,7 +36,7 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
         finding.remedy = format!("have your init system run `{start}` at each boot");
     }
     let listen = saved_flags::listen(host);
-    if let Some(gone) = listen.filter(|ip| server.is_some() && std::net::UdpSocket::bind((*ip, 0)).is_err()) {
+    if let Some(gone) = listen.filter(|ip| server.is_some() && !is_own(*ip)) {
         let message = format!("the server listens on {gone}, which is no longer an address of this host");
         findings.push(Finding::new("server", Level::Warning, message).remedy(format!("run `{start} --listen NEW`")));
     }
@@ -62,6 +62,11 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
         node,
         server,
     })
+}
+
+/// Whether this host has that address.
+pub fn is_own(ip: std::net::IpAddr) -> bool {
+    std::net::UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// The command that starts this host's programs as they were.

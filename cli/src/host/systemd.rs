@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::files::{self, cannot};
+use super::files;
 use super::layout::Role;
 use super::units::{UnitConfig, WRITTEN};
-use crate::exit::Failure;
+use crate::exit::{Failure, cannot};
 
 const DATAPLANE: &str = "wherry-dataplane";
 

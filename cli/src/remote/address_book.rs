@@ -3,13 +3,14 @@
 //! One file for each cluster, beside the contexts. It holds no secret.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::exit::Failure;
+use crate::exit::{Failure, cannot};
 use crate::paths::Places;
+use crate::private_file;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Address {
@@ -51,14 +52,7 @@ impl AddressBook {
         let mut entries = self.read()?;
         entries.retain(|_, known| known != address);
         entries.insert(id.to_owned(), address.clone());
-        let write = || {
-            let dir = self.path.parent().unwrap_or(&self.path);
-            std::fs::create_dir_all(dir)?;
-            let mut file = tempfile::NamedTempFile::new_in(dir)?;
-            file.write_all(&serde_json::to_vec_pretty(&entries)?)?;
-            file.as_file().sync_all()?;
-            file.persist(&self.path).map(drop).map_err(io::Error::from)
-        };
-        write().map_err(|error| Failure::refused(format!("cannot write {}: {error}", self.path.display())))
+        let json = serde_json::to_vec_pretty(&entries).map_err(io::Error::from);
+        json.and_then(|json| private_file::write_with_directory(&self.path, &json)).map_err(cannot("write", &self.path))
     }
 }
