@@ -9,6 +9,8 @@ use tests::docker::host::address_in;
 use tests::docker::until_true;
 use tests::docker::wire::{lookup, within};
 
+use crate::hosts::setup::eventually;
+
 const SLEEP: &str = "exec sleep 1000";
 
 /// What the resolver answers to a task, in order; short names as its own resolver sends them.
@@ -42,8 +44,13 @@ fn a_check_finds_its_own_service_and_members_find_each_other() {
     let path = dev.write("project.yaml", &project("own", &[alone, members, never]));
     dev.ctl(&["apply", "--no-wait", "-f", &path]).expect(0);
     let health = |task: &str| dev.get("tasks")[task]["health"].as_str().unwrap_or_default().to_owned();
-    for task in ["own/store.1", "own/member.1", "own/member.2", "own/member.3"] {
-        until_true("it finds itself, and is healthy by that", || health(task) == "healthy");
+    // No member can be healthy before the last has started, and a busy engine takes seconds for each container.
+    let checked = ["own/store.1", "own/member.1", "own/member.2", "own/member.3"];
+    for task in checked.iter().chain(&["own/never.1"]) {
+        eventually(&format!("{task} runs"), || dev.get("tasks")[*task]["phase"] == "running");
+    }
+    for task in checked {
+        until_true(&format!("{task} finds itself, and is healthy by that"), || health(task) == "healthy");
     }
     assert_eq!(asked_by(&dev, "own/member.2", "member")[0], address(&dev, "own/member.2"), "itself first");
     assert_eq!(asked_by(&dev, "own/store.1", "tasks.member").len(), 3);
