@@ -71,7 +71,8 @@ stacks: ## clustered software on three hosts loses one; STACKS="redis postgres r
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
 
 hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root
-	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 packaging/test --profile long -E 'binary(docker) & test(/^hosts::/)'
+	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 \
+	  WHERRY_ENGINE_STOPS=5 WHERRY_SERVICES=20 WHERRY_UPDATES=20 WHERRY_KILLS=10 packaging/test --profile long -E 'binary(docker) & test(/^hosts::/)'
 
 .PHONY: machines
 machines: ## two virtual servers with systemd: set-up over SSH, reboots, power cuts, an upgrade from 0.2.0; needs root

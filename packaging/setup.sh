@@ -99,7 +99,7 @@ missing_packages() {
 
 # install_packages NAME...: as root, on Debian or Ubuntu.
 install_packages() {
-  local packages=("$@")
+  local packages=("$@") alone
   on_debian || die "not installed: $*" "install them with this system's package manager"
   [[ $EUID == 0 ]] || die "not installed: $*" "run as root: apt-get install $*"
   say "installing $*"
@@ -108,11 +108,12 @@ install_packages() {
   if [[ " $* " == *" docker.io "* ]] && apt-cache show docker-cli >/dev/null 2>&1; then
     packages+=(docker-cli)
   fi
-  # It recommends a module, for which apt would install another kernel.
-  if [[ " $* " == *" wireguard-tools "* ]]; then
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends wireguard-tools >&2 ||
-      die "apt-get could not install wireguard-tools" "see its message above, then run this again"
-  fi
+  # What these recommend would bring another kernel, or more daemons.
+  for alone in wireguard-tools keepalived prometheus-alertmanager; do
+    [[ " $* " == *" $alone "* ]] || continue
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$alone" >&2 ||
+      die "apt-get could not install $alone" "see its message above, then run this again"
+  done
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${packages[@]}" >&2 ||
     die "apt-get could not install ${packages[*]}" "see its message above, then run this again"
   hash -r

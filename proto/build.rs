@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/history.proto",
         "wherry/v1/services.proto",
         "wherry/v1/projects.proto",
+        "wherry/v1/alerts.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
@@ -24,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry.v1.EnrolResponse",
         "wherry.v1.FetchSealingKeyResponse",
         "wherry.v1.Login",
+        "wherry.v1.PutChannelRequest",
         "wherry.v1.PutSecretRequest",
     ];
     tonic_prost_build::configure()

@@ -3,7 +3,7 @@
 use agent_dataplane::network::port_holder;
 use agent_dataplane::protocol::DataplaneStatus;
 use agent_dataplane::publish::publish;
-use proto::node::NodeConditions;
+use proto::node::{ClosedPort, NodeConditions};
 use tokio::sync::watch;
 
 use crate::host_checks::HostProblems;
@@ -16,6 +16,7 @@ pub(crate) async fn keep(
     mut firewall_problem: watch::Receiver<String>,
     mut host: watch::Receiver<HostProblems>,
     mut shutting_down: watch::Receiver<bool>,
+    mut closed_ports: watch::Receiver<Vec<ClosedPort>>,
     conditions: watch::Sender<NodeConditions>,
 ) {
     let first_of = |one: String, other: String| if one.is_empty() { other } else { one };
@@ -29,9 +30,13 @@ pub(crate) async fn keep(
             let named = tokio::task::spawn_blocking(move || port_holder::named(&status.gateway_problem)).await;
             gateway_problem = named.unwrap_or_else(|_| reported.clone());
         }
+        let engine_problem = first_of(of_worker.engine_problem, of_host.engine);
         let now = NodeConditions {
-            engine_problem: first_of(first_of(of_worker.engine_problem, of_host.engine), status.failure),
+            dataplane_failed: engine_problem.is_empty() && !status.failure.is_empty(),
+            engine_problem: first_of(engine_problem, status.failure),
             disk_problem: of_host.disk,
+            disk_warning: of_host.disk_warning,
+            closed_ports: closed_ports.borrow_and_update().clone(),
             certificate_problem: of_host.certificate,
             network_problem: first_of(firewall_problem.borrow_and_update().clone(), status.warning),
             network_repair: status.repair,
@@ -47,6 +52,7 @@ pub(crate) async fn keep(
             Ok(()) = host.changed() => {}
             Ok(()) = firewall_problem.changed() => {}
             Ok(()) = shutting_down.changed() => {}
+            Ok(()) = closed_ports.changed() => {}
             else => return,
         }
     }

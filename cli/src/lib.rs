@@ -116,6 +116,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Plan(args) => Box::pin(command::plan::run(session, args)).await,
         Command::Build(args) => Box::pin(command::build::run(session, args)).await,
         Command::Pull(args) => Box::pin(command::pull::run(session, args)).await,
+        Command::Alert(args) => Box::pin(command::alert::run(session, &args.command)).await,
         Command::Registry(args) => Box::pin(command::registry::run(session, &args.command)).await,
         Command::Secret(args) => Box::pin(command::secret::run(session, &args.command)).await,
         Command::Permission(args) => Box::pin(command::permission::run(session, &args.command)).await,

@@ -1,6 +1,7 @@
 //! The control plane: State replicated by Raft, the leader's reconcile loop, and gRPC APIs for operators and agents.
 
 pub mod access;
+mod alerts;
 pub mod api;
 pub mod artifacts;
 pub mod audit_log;
@@ -9,6 +10,7 @@ pub mod dispatcher;
 pub mod enrolment;
 mod errors;
 pub mod forward;
+mod http_client;
 mod image_ports;
 mod images;
 pub mod leader;

@@ -10,20 +10,9 @@ use zeroize::Zeroizing;
 use crate::access::CallContext;
 use crate::engine::model::StoredLogin;
 use crate::engine::{Command, Outcome};
+use crate::pki::salt::unsalted;
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, RaftHandle};
-
-/// Random bytes before a stored password. Any deployer can mount a secret whose digest it knows, and can have digests
-/// computed, so a password must not have the digest of its own text.
-const SALT_BYTES: usize = 16;
-
-/// The content of the blob in which a password is stored.
-pub fn salted(password: &str) -> Result<Vec<u8>, Status> {
-    let mut content = vec![0; SALT_BYTES];
-    getrandom::fill(&mut content).map_err(|error| Status::internal(error.to_string()))?;
-    content.extend(password.as_bytes());
-    Ok(content)
-}
 
 #[derive(Debug, Clone, Copy)]
 pub struct RegistryLogins<'a> {
@@ -53,7 +42,7 @@ impl RegistryLogins<'_> {
         let blob = self.raft.state().borrow().blob(&stored.password).cloned();
         let blob = blob.ok_or_else(|| Status::not_found(format!("the login for {registry} has been removed")))?;
         let content: Zeroizing<Vec<u8>> = self.sealer.unseal(&blob).map_err(|e| Status::unavailable(e.to_string()))?;
-        let password = String::from_utf8_lossy(content.get(SALT_BYTES..).unwrap_or_default()).into_owned();
+        let password = unsalted(&content);
         Ok(v1::Login { registry: registry.to_owned(), username: stored.username.clone(), password })
     }
 }

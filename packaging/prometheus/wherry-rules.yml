@@ -4,6 +4,16 @@ groups:
       - alert: WherryNoLeader
         expr: absent(wherry_server_leads == 1)
         for: 1m
+      # The other rules are silent then, since their figures are missing.
+      - alert: WherryUnreachable
+        expr: absent(wherry_node_up)
+        for: 1m
+      - alert: WherryServerDown
+        expr: up{job="wherry", role="server"} == 0
+        for: 1m
+      - alert: WherryEngineDown
+        expr: wherry_node_engine_up == 0
+        for: 1m
       - alert: WherrySlowDisk
         expr: wherry_raft_sync_p99_seconds > 0.1
         for: 10m

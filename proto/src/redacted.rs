@@ -1,6 +1,6 @@
 //! `Debug` implementations that omit the keys from messages that carry them.
 
-use crate::v1::{EnrolResponse, FetchSealingKeyResponse, Login, PutSecretRequest};
+use crate::v1::{EnrolResponse, FetchSealingKeyResponse, Login, PutChannelRequest, PutSecretRequest};
 use std::fmt::{Debug, Formatter, Result};
 
 impl Debug for EnrolResponse {
@@ -18,6 +18,12 @@ impl Debug for FetchSealingKeyResponse {
 impl Debug for Login {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("Login").field("registry", &self.registry).finish_non_exhaustive()
+    }
+}
+
+impl Debug for PutChannelRequest {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("PutChannelRequest").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

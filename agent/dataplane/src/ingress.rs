@@ -108,6 +108,13 @@ impl Ingress {
         }
     }
 
+    /// Whether a port that routes need is not served. Routes from labels alone may be meant for the program that has it.
+    pub fn lacks_port(&self) -> bool {
+        let is_meant =
+            self.config.settings.labels == LabelRoutes::On || self.config.routes.iter().any(|r| !r.route.from_labels);
+        is_meant && self.failed_ports().contains(&true)
+    }
+
     /// By entrypoint.
     fn failed_ports(&self) -> [bool; 2] {
         self.ports.each_ref().map(|port| problem(port).is_some())

@@ -9,6 +9,7 @@ pub mod client;
 pub mod dns;
 pub mod fence;
 mod handover;
+mod health;
 pub mod ingress;
 pub mod network;
 pub mod process;

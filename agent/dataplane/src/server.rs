@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::dns::zone::Zone;
+use crate::health::HealthUrl;
 use crate::ingress::Ingress;
 use crate::network::forwarder::{Dialer, Forwarder, ReturnPath};
 use crate::network::kernel::{self, Kernel};
@@ -39,6 +40,7 @@ pub async fn serve(
     let kernel = kernel.map(|kernel| Arc::new(Mutex::new(kernel)));
     let mut rules =
         Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None, overlap: None };
+    let mut health = HealthUrl::new(sockets.clone());
     let mut current: Option<Arc<NetworkPlan>> = None;
     loop {
         let latest = plans.borrow_and_update().clone();
@@ -60,6 +62,10 @@ pub async fn serve(
             now.forwards = forwarder.adjust(&plan.forwards).await;
             // Before the status confirms this table: a draining task is stopped on that word.
             now.gateway_problem = ingress.as_mut().map(|ingress| ingress.follow(&plan, &zone)).unwrap_or_default();
+            let is_broken = !now.failure.is_empty() || ingress.as_ref().is_some_and(Ingress::lacks_port);
+            if let Err(problem) = health.follow(&plan, is_broken) {
+                now.warning = problem;
+            }
             sockets.close_unclaimed();
             publish(&status, Some(now));
         }
@@ -71,6 +77,7 @@ pub async fn serve(
             () = tokio::time::sleep(CHECK_EVERY) => {}
         }
     }
+    drop(health);
     let requests = async { stop.run_until_cancelled(ingress?.close()).await };
     tokio::join!(resolver.close(), forwarder.close(), requests);
 }

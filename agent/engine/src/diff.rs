@@ -17,10 +17,13 @@ use super::observed::{Container, ContainerState, Observed, current};
 use super::task_state::{self, CreateOptions, NextStep};
 use super::volumes;
 
-/// The actions to take now, in order. Empty until a full container list has been observed.
+/// The actions to take now, in order. Until a full container list has been observed, only lost processes are reported.
 pub fn diff(set: &AssignmentSet, observed: &Observed, memory: &Memory, now: Time) -> Vec<Action> {
     if !observed.is_complete() {
-        return Vec::new();
+        let lost = |assignment: &Assignment| {
+            report(set, assignment, memory.task(assignment.task).filter(|task| task.status.has_lost_process())?)
+        };
+        return set.tasks.values().filter_map(lost).collect();
     }
     let mut actions: Vec<Action> = Vec::new();
     for (id, assignment) in &set.tasks {

@@ -31,7 +31,7 @@ fn state(task: &TaskMemory, desired: Desired) -> EndpointState {
         EndpointState::Draining
     } else if task.status.is_ready() && !task.die_event_pending {
         EndpointState::Ready
-    } else if task.status.phase == Phase::Running && !task.die_event_pending {
+    } else if task.status.phase == Phase::Running && !task.die_event_pending && !task.status.has_lost_process() {
         EndpointState::Running
     } else {
         EndpointState::Starting

@@ -29,6 +29,7 @@ pub async fn run(
     mut views: watch::Receiver<View>,
     mut interfaces: watch::Receiver<Option<BTreeMap<Ipv4Addr, Interface>>>,
     mut certificates: watch::Receiver<Certificates>,
+    mut shutting_down: watch::Receiver<bool>,
     plans: watch::Sender<Option<Arc<NetworkPlan>>>,
 ) {
     let mut updates = Updates::default();
@@ -57,6 +58,7 @@ pub async fn run(
                 changing,
                 paused,
                 certificates: certificates.borrow_and_update().clone(),
+                shutting_down: *shutting_down.borrow_and_update(),
             };
             publish(&plans, Some(Arc::new(plan)));
         }
@@ -67,6 +69,7 @@ pub async fn run(
             Ok(()) = views.changed() => {}
             Ok(()) = interfaces.changed() => {}
             Ok(()) = certificates.changed() => {}
+            Ok(()) = shutting_down.changed() => {}
             () = tokio::time::sleep_until(deadline.copied().unwrap_or(now)), if deadline.is_some() => {}
             else => return,
         }

@@ -45,7 +45,7 @@ use crate::session::{Session, status_file};
 use crate::streams::{StreamRequest, Streams};
 use crate::view::View;
 use crate::worker::{self, Parts};
-use crate::{conditions, host_checks, identity};
+use crate::{conditions, host_checks, identity, listening};
 use network::Network;
 use tasks::Tasks;
 
@@ -203,7 +203,10 @@ impl Node {
     ) -> watch::Receiver<NodeConditions> {
         let (problems_tx, problems) = watch::channel(Default::default());
         let (conditions_tx, conditions) = watch::channel(NodeConditions::default());
+        let (closed_tx, closed) = watch::channel(Vec::new());
         if self.mode == Mode::Host {
+            let (sets, tables, views) = (self.sets.clone(), self.endpoints.clone(), self.views.clone());
+            tasks.spawn("listening ports", listening::watch(sets, tables, views, closed_tx));
             tasks.spawn(
                 "host checks",
                 host_checks::run(Arc::clone(&self.runtime), Arc::clone(&self.ledger), problems_tx),
@@ -211,7 +214,10 @@ impl Node {
         }
         let (status, firewall) = (network.status.clone(), network.firewall_problem.clone());
         let (views, shutting_down) = (self.views.clone(), config.shutdown.begun.subscribe());
-        tasks.spawn("conditions", conditions::keep(views, status, firewall, problems, shutting_down, conditions_tx));
+        tasks.spawn(
+            "conditions",
+            conditions::keep(views, status, firewall, problems, shutting_down, closed, conditions_tx),
+        );
         conditions
     }
 

@@ -43,7 +43,11 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
     let (advertised_tx, advertised) = watch::channel(config.advertised.clone());
     let (connections, mut gate) = (Connections::default(), NetworkGate::default());
 
-    tasks.spawn("network planner", planner::run(sets(), endpoints(), views(), interfaces, pems, plans_tx));
+    let shutting_down = config.shutdown.begun.subscribe();
+    tasks.spawn(
+        "network planner",
+        planner::run(sets(), endpoints(), views(), interfaces, pems, shutting_down, plans_tx),
+    );
     if node.mode == Mode::Embedded {
         tasks
             .spawn_graceful("data plane", |stop| server::serve(plans, status_tx, None, None, Sockets::default(), stop));

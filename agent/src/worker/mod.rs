@@ -12,6 +12,8 @@
 //! Docker events can be lost, so all containers are listed every 10 s and after each reconnect.
 
 mod act;
+mod exits;
+mod hints;
 mod image_source;
 mod probes;
 mod start_limit;
@@ -89,6 +91,8 @@ pub(crate) enum Event {
     EngineFound { info: EngineInfo, bridge: String },
     EngineLost(RuntimeError),
     Hint(Hint),
+    Process { task: TaskId, container: String, pid: Option<i64>, exists: bool },
+    OomSettled(TaskId),
     Listed { begun: u64, list: Result<Vec<Container>, RuntimeError> },
     Looked { task: TaskId, container: String, begun: u64, seen: ContainerLook },
     StepEnded { task: TaskId, outcome: Outcome, seen: ContainerLook },
@@ -121,6 +125,7 @@ pub struct Worker {
     cancels: BTreeMap<TaskId, CancellationToken>,
     making: TaskTracker,
     probes: probes::Probes,
+    exits: exits::ExitWatchers,
     logs_asked: BTreeMap<TaskId, u32>,
     logs_read: BTreeMap<TaskId, oneshot::Receiver<()>>,
     write_at: Option<Instant>,
@@ -204,6 +209,7 @@ impl Worker {
             cancels: BTreeMap::new(),
             making: TaskTracker::new(),
             probes,
+            exits: exits::ExitWatchers::default(),
             logs_asked: BTreeMap::new(),
             logs_read: BTreeMap::new(),
             write_at: None,
@@ -240,6 +246,8 @@ impl Worker {
             }
             Event::EngineLost(error) => self.engine_lost(&error),
             Event::Hint(hint) => self.hinted(&hint),
+            Event::Process { task, container, pid, exists } => self.process_seen(task, &container, pid, exists),
+            Event::OomSettled(task) => self.memory.note_survived(task),
             Event::Listed { begun, list } => self.listed(begun, list),
             Event::Looked { task, container, begun, seen } => self.looked(task, &container, begun, seen),
             Event::StepEnded { task, outcome, seen } => {
@@ -285,23 +293,6 @@ impl Worker {
         }
         self.engine_problem = error.to_string();
         self.observed.mark_stale();
-    }
-
-    /// Handles a Docker event. `die` removes the task from discovery without waiting for an inspect.
-    fn hinted(&mut self, hint: &Hint) {
-        let ended = matches!(hint.action.as_str(), "die" | "destroy" | "kill" | "oom");
-        if hint.action == "die" && self.memory.note_die_event(hint.task, &hint.container_id) {
-            // Treat inspects that began before this event as stale.
-            self.mark_settled(hint.task);
-            self.publish();
-        }
-        if self.is_busy(hint.task) {
-            if ended {
-                self.look_again.insert(hint.task);
-            }
-        } else if hint.action != "kill" && hint.action != "oom" {
-            self.look(hint.task, &hint.container_id);
-        }
     }
 
     fn is_busy(&self, task: TaskId) -> bool {
@@ -399,6 +390,8 @@ impl Worker {
             }
         }
         self.probes.follow(&set, &self.memory, self.now());
+        let is_real = self.parts.runtime.access().is_some();
+        self.exits.follow(&self.memory, &self.observed, is_real && !self.engine_problem.is_empty(), &self.events);
         self.drop_files(&set);
         self.write_if_due();
     }

@@ -72,7 +72,8 @@ impl Drop for Probes {
 }
 
 fn is_asked(task: &TaskMemory) -> bool {
-    task.status.phase == Phase::Running && task.unhealthy_stop_reason.is_none() && !task.die_event_pending
+    let has_exited = task.die_event_pending || task.status.has_lost_process();
+    task.status.phase == Phase::Running && task.unhealthy_stop_reason.is_none() && !has_exited
 }
 
 fn probed_address(set: &AssignmentSet, task: &Assignment) -> Option<IpAddr> {

@@ -45,6 +45,7 @@ SETTINGS
   acme-roots         @FILE with the roots of a private directory, or off
   http-port          a port, or off
   https-port         a port, or off
+  health-port        the port of each node's health URL, or off
   labels             auto, on, off: serve routes from other proxies' labels
   access-log         json, common, off
   trusted-proxies    addresses and ranges of load balancers, or off

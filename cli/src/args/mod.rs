@@ -3,6 +3,7 @@
 //! Only parses: `lib.rs` dispatches each command to its module in `command/`.
 
 mod access;
+mod alert;
 mod cluster;
 mod dev;
 mod doctor;
@@ -25,6 +26,7 @@ use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use crate::name::kind::NameKind;
 
 pub use access::*;
+pub use alert::*;
 pub use cluster::*;
 pub use dev::*;
 pub use doctor::*;
@@ -129,6 +131,8 @@ pub enum Command {
     Rollout(RolloutArgs),
     /// Remove a project or a service
     Delete(DeleteArgs),
+    /// Send alerts to chat, email or a pager; silence them
+    Alert(AlertArgs),
     /// Log the cluster in to image registries
     Registry(RegistryArgs),
     /// Store secrets and configs for `external: true`

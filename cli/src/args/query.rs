@@ -33,6 +33,9 @@ pub enum Kind {
     /// Routes of the gateway.
     #[value(alias = "route")]
     Routes,
+    /// What needs a person now.
+    #[value(alias = "alert")]
+    Alerts,
     /// Events.
     #[value(alias = "event", alias = "ev")]
     Events,

@@ -56,10 +56,10 @@ pub struct RolloutShowArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct RolloutUndoArgs {
-    /// [PROJECT/]SERVICE
-    #[arg(add = NameKind::Services)]
-    pub service: String,
-    /// The release whose spec it gets [default: the last one in which it was another]
+    /// [PROJECT/]SERVICE; without it, all services of the project that -p names
+    #[arg(add = NameKind::Services, required_unless_present = "project")]
+    pub service: Option<String>,
+    /// The release to go back to [default: the one that served before this one]
     #[arg(long, alias = "to-revision", value_name = "N")]
     pub to_release: Option<u64>,
     #[command(flatten)]

@@ -23,6 +23,7 @@ use transport::Channel;
 use crate::context::Contexts;
 use crate::platform::environment::connect_to_server;
 
+mod alerts;
 mod error;
 mod hosts;
 mod images;

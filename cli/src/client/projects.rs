@@ -49,6 +49,12 @@ impl Client {
         self.change("applying the project", request, async |mut c, r| c.apply_project(r).await).await
     }
 
+    /// Gives all services of a project the specs of an earlier release.
+    pub async fn undo_project(&self, project: &str, to: Option<u64>) -> Result<v1::ApplyProjectResponse, CallError> {
+        let request = v1::UndoProjectRequest { request: self.next_id(), project: project.to_owned(), to_release: to };
+        self.change("undoing the release", request, async |mut c, r| c.undo_project(r).await).await
+    }
+
     /// A dry run of `apply`.
     pub async fn plan(
         &self,

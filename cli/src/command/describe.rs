@@ -35,7 +35,7 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
         Kind::Nodes => node(name, &snapshot)?,
         Kind::Servers => server(name, &snapshot)?,
         Kind::Volumes => volume(name, &scope, &snapshot)?,
-        Kind::Events | Kind::Audit | Kind::Routes | Kind::All => {
+        Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts | Kind::All => {
             return Err(Failure::usage("only a project, service, task, node, server or volume can be described"));
         }
     };
@@ -118,15 +118,22 @@ impl Page {
         });
     }
 
+    /// The value may come from a manifest or a container, so its escape sequences are dropped.
     fn field(&mut self, name: &'static str, value: impl Into<String>) {
-        let value: String = value.into();
+        let value = Vec::from_iter(value.into().lines().map(one_line)).join("\n");
         if !value.is_empty() {
             self.fields.push((name, value));
         }
     }
 
+    /// The first field, with the object's name in bold.
+    fn title(&mut self, kind: &'static str, name: &str, id: &str) {
+        let id = if id.is_empty() { String::new() } else { format!(" ({})", one_line(id)) };
+        self.fields.push((kind, paint(BOLD, &one_line(name)) + &id));
+    }
+
     fn state(&mut self, state: &str) {
-        self.field("State", paint(of_state(state), state));
+        self.fields.push(("State", paint(of_state(state), &one_line(state))));
     }
 
     fn moment(&mut self, name: &'static str, now_unix_ms: u64, unix_ms: u64) {
@@ -171,7 +178,7 @@ impl Page {
 fn project(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     let project = name::thing::project(name, snapshot)?;
     let mut page = Page::of("Project", json::Project::from(project));
-    page.field("Project", paint(BOLD, &project.name));
+    page.title("Project", &project.name, "");
     page.state(&project.state);
     page.field("Release", project.release.to_string());
     page.moment("Applied", snapshot.at_unix_ms, project.applied_at_unix_ms);
@@ -215,7 +222,7 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
         Page::of("Service", snapshot.services.iter().find(|s| s.key.as_ref() == Some(key)).map(json::Service::from));
     page.service = Some(key.clone());
     let name = full(key);
-    page.field("Service", paint(BOLD, &name));
+    page.title("Service", &name, "");
     for service in snapshot.services.iter().filter(|s| s.key.as_ref() == Some(key)) {
         page.state(&service.state);
         page.field("Reason", one_line(&service.reason));
@@ -243,7 +250,7 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
         };
         page.field("Ports", service.ports.iter().map(port).collect::<Vec<_>>().join("\n"));
         let labels: BTreeMap<&String, &String> = service.labels.iter().collect();
-        page.field("Labels", labels.iter().map(|(k, v)| format!("{k}={v}")).collect::<Vec<_>>().join("\n"));
+        page.field("Labels", labels.iter().map(|(k, v)| one_line(&format!("{k}={v}"))).collect::<Vec<_>>().join("\n"));
         page.field("Names", format!("{0}, {0}.{1}, {0}.{1}.svc.cluster.local", key.service, key.project));
         page.moment("Created", snapshot.at_unix_ms, service.created_at_unix_ms);
         page.field("Uid", &service.uid);
@@ -263,7 +270,7 @@ fn task_page(task: &v1::Task, snapshot: &v1::Snapshot) -> Page {
     page.service = task.service.clone().filter(|_| !task.outdated);
     let status = task.status.clone().unwrap_or_default();
     let (name, now) = (task_name(task), snapshot.at_unix_ms);
-    page.field("Task", format!("{} ({})", paint(BOLD, &name), proto::id::TaskId(task.id)));
+    page.title("Task", &name, &proto::id::TaskId(task.id).to_string());
     page.state(&task.state);
     page.field("Reason", one_line(&task.reason));
     page.field("Node", format!("{} ({})", task.node_name, task.node));
@@ -300,7 +307,7 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     let info = node.info.clone().unwrap_or_default();
     let (conditions, reserved) = (node.conditions.clone().unwrap_or_default(), node.reserved.unwrap_or_default());
     let mut page = Page::of("Node", json::Node::from(node));
-    page.field("Node", format!("{} ({})", paint(BOLD, &info.hostname), info.id));
+    page.title("Node", &info.hostname, &info.id);
     page.state(&node.state);
     page.field("Reason", one_line(&node.reason));
     page.field("Engine problem", one_line(&conditions.engine_problem));
@@ -356,7 +363,7 @@ fn server(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     let found = snapshot.servers.iter().find(|s| s.id == name);
     let server = found.ok_or_else(|| name::not_found("server", name).hint("see `ctl get servers`"))?;
     let mut page = Page::of("Server", json::Server::from(server));
-    page.field("Server", paint(BOLD, &server.id));
+    page.title("Server", &server.id, "");
     page.state(&server.state);
     page.field("Role", &server.role);
     page.field("Version", &server.version);
@@ -375,7 +382,7 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     let found = snapshot.volumes.iter().find(is_it);
     let volume = found.ok_or_else(|| name::not_found("volume", name).hint("see `ctl get volumes`"))?;
     let mut page = Page::of("Volume", json::Volume::from(volume));
-    page.field("Volume", paint(BOLD, &crate::output::volumes::title(volume)));
+    page.title("Volume", &crate::output::volumes::title(volume), "");
     page.state(&volume.state);
     page.field("Node", &volume.node);
     page.field("Docker name", &volume.docker_name);

@@ -208,6 +208,14 @@ impl control_server::Control for Fake {
         Ok(Response::new(v1::ChangeResponse { revision: 2, changed: true }))
     }
 
+    async fn undo_project(
+        &self,
+        _: Request<v1::UndoProjectRequest>,
+    ) -> Result<Response<v1::ApplyProjectResponse>, Status> {
+        self.change()?;
+        Ok(Response::new(self.script.lock().expect("no test panics while it holds it").applied.clone()))
+    }
+
     async fn steer_rollout(
         &self,
         request: Request<v1::SteerRolloutRequest>,

@@ -38,6 +38,9 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
         };
         return Err(Failure::usage(of).hint("remove it: this list shows only what exists now"));
     }
+    if args.kind == Kind::Alerts {
+        return super::alert_list::run(session, args).await;
+    }
     if args.kind == Kind::Routes {
         return super::routes::list(session, args).await;
     }
@@ -143,7 +146,7 @@ fn say_nothing(session: &mut Session, selection: &Selection) {
     let place = selection.scope.asked.as_ref().map(|p| format!(" in project {p}")).unwrap_or_default();
     let ctl = session.ctl();
     let next = match selection.kind {
-        Kind::Nodes | Kind::Servers | Kind::Events | Kind::Audit | Kind::Routes => String::new(),
+        Kind::Nodes | Kind::Servers | Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts => String::new(),
         _ => format!("; apply a Compose file with `{ctl} apply`"),
     };
     session.terminal.say(&format!("no {what}{place}{next}"));
@@ -160,6 +163,7 @@ fn kind_word(kind: Kind) -> &'static str {
         Kind::Events => "events",
         Kind::Audit => "audit",
         Kind::Routes => "routes",
+        Kind::Alerts => "alerts",
         Kind::All => "projects",
     }
 }
@@ -200,7 +204,7 @@ fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snaps
         }
         Kind::Events => snapshot.events.retain(|e| about(&e.subject, name)),
         // They are not in snapshots; their own modules list them.
-        Kind::Audit | Kind::Routes => {}
+        Kind::Audit | Kind::Routes | Kind::Alerts => {}
         Kind::All => return Err(Failure::usage("`get all` takes no name").hint("narrow it with -p PROJECT")),
     }
     Ok(snapshot)
@@ -264,7 +268,7 @@ fn tables(kind: Kind, s: &v1::Snapshot, wide: bool) -> Vec<Table> {
         Kind::Servers => vec![views::servers(s, wide)],
         Kind::Volumes => vec![views::volumes(s, wide)],
         Kind::Events => vec![views::events(s, wide)],
-        Kind::Audit | Kind::Routes => Vec::new(),
+        Kind::Audit | Kind::Routes | Kind::Alerts => Vec::new(),
         Kind::All => vec![views::projects(s), views::services(s, wide), views::tasks(s, wide), views::volumes(s, wide)],
     }
 }
@@ -279,7 +283,7 @@ fn names(kind: Kind, s: &v1::Snapshot) -> Vec<String> {
         Kind::Servers => s.servers.iter().map(|s| s.id.clone()).collect(),
         Kind::Volumes => s.volumes.iter().map(crate::output::volumes::title).collect(),
         Kind::Events => s.events.iter().map(|e| e.subject.clone()).collect(),
-        Kind::Audit | Kind::Routes => Vec::new(),
+        Kind::Audit | Kind::Routes | Kind::Alerts => Vec::new(),
     }
 }
 
@@ -306,7 +310,7 @@ fn structured(kind: Kind, s: &v1::Snapshot, form: Form) -> String {
         Kind::Nodes => write(form, "NodeList", at, s.nodes.iter().map(json::Node::from).collect()),
         Kind::Servers => write(form, "ServerList", at, s.servers.iter().map(json::Server::from).collect()),
         Kind::Volumes => write(form, "VolumeList", at, s.volumes.iter().map(json::Volume::from).collect()),
-        Kind::Audit | Kind::Routes => String::new(),
+        Kind::Audit | Kind::Routes | Kind::Alerts => String::new(),
         Kind::Events => write(form, "EventList", at, s.events.iter().map(json::Event::from).collect()),
         Kind::All => {
             let projects = s.projects.iter().map(|p| json::Any::Project(p.into()));

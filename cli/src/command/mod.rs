@@ -1,6 +1,8 @@
 //! One module per command. Each takes the session and its arguments, and returns an exit code or a failure.
 
 pub mod adopt;
+pub mod alert;
+mod alert_list;
 pub mod apply;
 pub mod audit;
 pub mod backup;

@@ -1,8 +1,9 @@
 //! `ctl node`: label, revoke or remove a node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
-use proto::states::NodeState;
+use proto::states::{NodeState, ServerState, VolumeState};
 use proto::v1;
 use serde::Serialize;
 
@@ -51,6 +52,9 @@ struct Removed<'a> {
     id: &'a str,
     tasks: u32,
     volumes: &'a [String],
+    /// The id of the server that was removed with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    server: Option<&'a str>,
 }
 
 pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit, Failure> {
@@ -66,13 +70,40 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         lost => format!(", and volume{} {}", plural(lost.len() as u64), lost.join(", ")),
     };
     let tasks = u64::from(node.tasks);
-    let question = format!("Remove node {} with {tasks} task{}{also}?", paint(BOLD, &info.hostname), plural(tasks));
+    let server = server_on(&snapshot, &info);
+    // A server that answers shows that the host is not gone.
+    let lost_server = server.filter(|server| is_lost && server.state == ServerState::Silent.as_str());
+    let its_server = if lost_server.is_some() { ", and its server" } else { "" };
+    let question =
+        format!("Remove node {} with {tasks} task{}{also}{its_server}?", paint(BOLD, &info.hostname), plural(tasks));
+    let (ctl, host) = (session.ctl(), &info.hostname);
+    let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
+    if is_lost && !args.yes {
+        session.terminal.notes(needed.iter().map(|volume| {
+            let title = crate::output::volumes::title(volume);
+            format!(
+                "{} will start without its data, unless you first run `{ctl} volume restore {title} FILE --to NODE`",
+                volume.services.join(", ")
+            )
+        }));
+    }
     if !args.yes && !confirm(session, &question, "nothing was removed")? {
         return Ok(Exit::Refused);
     }
     let gone = client.remove_node(&info.id).await?;
-    let removed =
-        Removed { kind: "RemovedNode", name: &info.hostname, id: &info.id, tasks: gone.tasks, volumes: &gone.volumes };
+    let mut failure = None;
+    if let Some(server) = lost_server {
+        failure = client.remove_server(&server.id).await.err();
+    }
+    let server_gone = lost_server.filter(|_| failure.is_none());
+    let removed = Removed {
+        kind: "RemovedNode",
+        name: &info.hostname,
+        id: &info.id,
+        tasks: gone.tasks,
+        volumes: &gone.volumes,
+        server: server_gone.map(|server| server.id.as_str()),
+    };
     session.terminal.print(&match args.output.format {
         Format::Json => to_json(&removed),
         Format::Yaml => to_yaml(&removed),
@@ -86,12 +117,45 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         let fate = if is_lost { "these volumes are lost with it" } else { "these volumes stay on that host" };
         session.terminal.say(&format!("{fate}: {}", gone.volumes.join(", ")));
     }
+    match (server, server_gone, failure) {
+        (_, Some(_), _) => {
+            session.terminal.say(&format!("its server is removed too; {} are left", snapshot.servers.len() - 1))
+        }
+        (_, _, Some(error)) => {
+            session.terminal.notes([format!("its server is not removed: {error}; try `{ctl} server remove {host}`")])
+        }
+        (Some(_), ..) => {
+            session.terminal.notes([format!("its server stays a member; `{ctl} server remove {host}` removes it")])
+        }
+        (None, ..) => {}
+    }
+    if is_lost {
+        let restores =
+            needed.iter().map(|volume| format!("{ctl} volume restore {} FILE", crate::output::volumes::title(volume)));
+        let add = format!("{ctl} cluster add USER@HOST{}", if server_gone.is_some() { " --server" } else { "" });
+        restores.chain([add]).for_each(|command| session.terminal.say(&format!("{} {command}", paint(DIM, "next:"))));
+    }
     let note = match is_lost {
         true => "if the host comes back, its agent stops what it still runs and says how to join again",
         false => "`wherry cluster leave` on that host removes what is left there",
     };
     session.terminal.say(&paint(DIM, note));
     Ok(Exit::Done)
+}
+
+/// Whether services lose their data with this volume. A restore over a copy that lives on would destroy newer data.
+fn is_only_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
+    let is_copy = |other: &v1::Volume| other.docker_name == volume.docker_name && other.node != volume.node;
+    let is_used = !volume.services.is_empty() && volume.state != VolumeState::Abandoned.as_str();
+    is_used && !volume.kept && !snapshot.volumes.iter().any(is_copy)
+}
+
+/// The server on a node's host. It has the node's name, and one of its addresses.
+fn server_on<'a>(snapshot: &'a v1::Snapshot, node: &v1::NodeInfo) -> Option<&'a v1::Server> {
+    let is_at = |server: &v1::Server| {
+        server.address.parse().is_ok_and(|at: SocketAddr| node.addresses.contains(&at.ip().to_string()))
+    };
+    snapshot.servers.iter().find(|server| server.hostname == node.hostname && is_at(server))
 }
 
 pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, Failure> {
@@ -314,5 +378,23 @@ alpha rack removed
         let json: serde_json::Value = serde_json::from_str(&json).expect("is JSON");
         assert_eq!(json["items"][0]["labels"], serde_json::json!({"disk": "ssd", "zone": "b"}));
         assert_eq!(json["items"][0]["labels_revision"], 41);
+    }
+
+    #[test]
+    fn a_restore_is_advised_only_for_the_last_copy() {
+        let copy = |node: &str, state: VolumeState| v1::Volume {
+            node: node.to_owned(),
+            docker_name: "shop_data".to_owned(),
+            state: state.as_str().to_owned(),
+            services: vec!["shop/db".to_owned()],
+            ..Default::default()
+        };
+        let advised = |volumes: Vec<v1::Volume>| {
+            let snapshot = v1::Snapshot { volumes, ..Default::default() };
+            is_only_copy(&snapshot, &snapshot.volumes[0])
+        };
+        assert!(advised(vec![copy("lost", VolumeState::InUse)]));
+        assert!(!advised(vec![copy("lost", VolumeState::Abandoned)]));
+        assert!(!advised(vec![copy("lost", VolumeState::InUse), copy("live", VolumeState::InUse)]));
     }
 }

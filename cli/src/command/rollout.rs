@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::states::{RolloutStatus, SlotState};
+use proto::states::{RolloutStatus, ServiceState, SlotState};
 use proto::v1;
 
 use super::readiness::WaitGoal;
@@ -160,25 +160,45 @@ fn releases(answer: &v1::GetHistoryResponse) -> Table {
 }
 
 async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Failure> {
-    let (client, _, service) = find(session, &args.scope, &args.service).await?;
-    let key = service.key.clone().unwrap_or_default();
-    let answer = client.steer(key.clone(), v1::RolloutAction::Undo, args.to_release).await?;
+    let (client, project, only, answer) = match &args.service {
+        Some(typed) => {
+            let (client, _, service) = find(session, &args.scope, typed).await?;
+            let key = service.key.unwrap_or_default();
+            let answer = client.steer(key.clone(), v1::RolloutAction::Undo, args.to_release).await?;
+            (client, key.project, Some(key.service), answer)
+        }
+        None => {
+            let (client, project) = (session.client().await?, args.scope.project.clone().unwrap_or_default());
+            let answer = client.undo_project(&project, args.to_release).await?;
+            (client, project, None, answer)
+        }
+    };
     session.terminal.server_notes(&answer.notices);
+    let is_undone =
+        |one: &&v1::ServiceChange| only.as_ref().map_or(one.change != "unchanged", |name| *name == one.service);
+    let undone = Vec::from_iter(answer.services.iter().filter(is_undone));
     if args.output.format.is_none() {
-        let change =
-            answer.services.iter().find(|s| s.service == key.service).map_or("unchanged", |s| s.change.as_str());
-        session.terminal.line(&format!("{} {change} by release {}", paint(BOLD, &full(&key)), answer.release))?;
+        for v1::ServiceChange { service, change } in &undone {
+            let name = paint(BOLD, &format!("{project}/{service}"));
+            session.terminal.line(&format!("{name} {change} by release {}", answer.release))?;
+        }
+        if undone.is_empty() {
+            session.terminal.line(&format!("{} unchanged by release {}", paint(BOLD, &project), answer.release))?;
+        }
         if args.waiting.no_wait {
             return Ok(Exit::Done);
         }
     }
-    let now = client.snapshot(&key.project, 0).await?;
-    let replicas = now.services.iter().find(|s| s.key.as_ref() == Some(&key)).map_or(0, |s| s.replicas);
+    let now = client.snapshot(&project, 0).await?;
+    let started =
+        now.services.iter().filter(|s| !matches!(s.state(), Some(ServiceState::Stopped | ServiceState::Stopping)));
+    let replicas = started.filter_map(|service| Some((service.key.clone()?.service, service.replicas)));
+    let services: BTreeMap<_, _> = replicas.filter(|(name, _)| undone.iter().any(|one| one.service == *name)).collect();
     let goal = WaitGoal {
-        project: key.project.clone(),
+        project: project.clone(),
         revision: answer.revision,
         release: Some(answer.release),
-        services: BTreeMap::from([(key.service.clone(), replicas)]),
+        services: services.clone(),
         ..WaitGoal::default()
     };
     if let Some(format) = args.output.format {
@@ -187,11 +207,12 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
     let ended = wait::until(&mut session.terminal, &client, goal, args.waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
         let mut own = (**snapshot).clone();
-        own.tasks.retain(|t| t.service.as_ref() == Some(&key));
+        own.tasks.retain(|task| task.service.as_ref().is_some_and(|key| services.contains_key(&key.service)));
         let width = session.terminal.width;
         session.terminal.print(&format!("\n{}", views::tasks(&own, false).render(width)))?;
     }
-    wait::conclude(session, ended, args.waiting.timeout, &format!("service {}", full(&key)))
+    let what = only.map_or_else(|| format!("project {project}"), |service| format!("service {project}/{service}"));
+    wait::conclude(session, ended, args.waiting.timeout, &what)
 }
 
 async fn steer(

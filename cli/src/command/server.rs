@@ -1,7 +1,11 @@
 //! `ctl server`: promote a server to voter, or remove it.
 
+use proto::v1;
+
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
+
+const EVENTS_READ: u32 = 1_000;
 
 pub async fn promote(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     let answer = session.client().await?.promote_server(name).await?;
@@ -13,8 +17,27 @@ pub async fn promote(session: &mut Session, name: &str) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
+/// Whether the server of this id or host is gone, and its node with it.
+fn was_removed(snapshot: &v1::Snapshot, name: &str) -> bool {
+    let has =
+        |kind: &str, subject: &str| snapshot.events.iter().any(|e| e.kind == kind && e.subject.starts_with(subject));
+    let is_member = snapshot.servers.iter().any(|server| server.hostname == name || server.id.starts_with(name));
+    let was_host = snapshot.events.iter().any(|event| event.kind == "node-removed" && event.subject == name);
+    let was_id = name.len() >= 4 && has("server-removed", &format!("server/{name}")) && has("node-removed", "");
+    !is_member && (was_id || was_host && has("server-removed", ""))
+}
+
 pub async fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {
-    session.client().await?.remove_server(name).await?;
+    let client = session.client().await?;
+    if let Err(error) = client.remove_server(name).await {
+        // `ctl node remove` takes a lost host's server with it, and scripts from before then go on to remove that.
+        let snapshot = client.snapshot("", EVENTS_READ).await?;
+        if !was_removed(&snapshot, name) {
+            return Err(error.into());
+        }
+        session.terminal.say(&format!("server {name} has been removed already"));
+        return Ok(Exit::Done);
+    }
     session
         .terminal
         .say(&format!("server {name} is removed: stop it, and empty its data directory before it joins again"));

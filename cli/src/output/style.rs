@@ -26,7 +26,7 @@ pub fn of_state(state: &str) -> Style {
     match state {
         "ready" | "running" | "complete" | "healthy" | "in-use" | "leader" | "follower" | "unchanged" | "done" => GOOD,
         "failed" | "unhealthy" | "backing-off" | "lost" | "degraded" | "down" | "unreachable" | "rolled-back"
-        | "paused" | "unavailable" => BAD,
+        | "paused" | "unavailable" | "critical" | "firing" => BAD,
         "idle" | "stopped" | "learner" | "superseded" | "waits" | "" => PLAIN,
         _ => MOVING,
     }

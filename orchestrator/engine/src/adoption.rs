@@ -2,7 +2,7 @@
 //!
 //! `apply/recovery` does the adopting, and `preview::adoption` tries it on a copy of State.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto_model::assignment::{Assignment, AssignmentSet};
@@ -15,6 +15,7 @@ use proto_model::task_state::TaskStatus;
 use crate::command::Command;
 use crate::model::{FoundNode, FoundTask, Need, RecoveryStep, Service, Volume, VolumeKey};
 use crate::placement::location::{Location, locate, node_names};
+use crate::routes::routes;
 use crate::state::State;
 
 /// A service as adoption leaves it.
@@ -106,6 +107,7 @@ pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
         };
         let differences = [of_service].into_iter().filter(|text| !text.is_empty());
         let differences = differences
+            .chain(hosts_lost(before, after, service))
             .chain(set_aside(before, after, service))
             .chain(undecided(after, service))
             .chain(missing_content(after, service));
@@ -120,6 +122,17 @@ pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
         }
     };
     after.services().map(adopted).collect()
+}
+
+/// The hosts for which the service had a route, and which another service has now.
+fn hosts_lost(before: &State, after: &State, service: &Service) -> Vec<String> {
+    let hosts = |service: &Service| BTreeSet::from_iter(service.spec.routes.iter().flat_map(|route| route.claims()));
+    let earlier = before.service(&service.key).map(|known| hosts(known)).unwrap_or_default();
+    let taken = |host: &String| {
+        let (owner, _) = routes(after).find(|(_, route)| route.claims().contains(host))?;
+        Some(format!("its route for {host} is dropped: {owner} serves that host"))
+    };
+    earlier.difference(&hosts(service)).filter_map(taken).collect()
 }
 
 /// The copies of a service's volumes that adoption decides against.

@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::gateway::GatewayChange;
-use super::model::{ArtifactChange, RecoveryStep, SettingsChange};
+use super::model::{AlertChange, ArtifactChange, RecoveryStep, SettingsChange};
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
+use super::state::versions::{ALERTS, RECOVERY, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
 use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS,
     SLOT_VOLUMES, WIREGUARD,
 };
-use super::state::versions::{RECOVERY, SHIPPING, SHUTDOWNS};
 
 /// A command with the time it was accepted at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +85,8 @@ pub enum Command {
     RaiseVersion { to: u32 },
     /// Pauses, resumes or undoes a service's rollout.
     SteerRollout { service: ServiceKey, how: Steer },
+    /// Restores a project's services from an earlier release; `None` picks the latest other one that has served.
+    UndoProject { project: ProjectName, to: Option<u64> },
     /// Registers a new node, or updates the details of a known one.
     RegisterNode { info: NodeInfo },
     /// Task statuses reported by a node's agent.
@@ -191,6 +193,8 @@ pub enum Command {
     ChangeArtifact { project: ProjectName, change: ArtifactChange },
     /// Changes the permissions, logins or stored secrets of a project, or of all.
     ChangeSettings { project: Option<ProjectName>, change: SettingsChange },
+    /// Changes alert channels and silences, or records alerts and their delivery.
+    ChangeAlerts { change: AlertChange },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -251,6 +255,18 @@ impl Command {
             // It leaves one server, and so raises the version itself.
             Command::Recover { step: RecoveryStep::Restore { .. } } => FIRST_VERSION,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
+            Command::UndoProject { .. } => UNDO_TO_SERVED,
+            Command::ChangeAlerts { .. } => ALERTS,
+            Command::ChangeGateway { change: GatewayChange::Configure(set) } if set.contains_key("health-port") => {
+                ALERTS
+            }
+            Command::ReportConditions { conditions, .. }
+                if !conditions.disk_warning.is_empty()
+                    || !conditions.closed_ports.is_empty()
+                    || conditions.dataplane_failed =>
+            {
+                ALERTS
+            }
             Command::ChangeGateway { .. } => GATEWAY,
             Command::ReportInventory { .. }
             | Command::GrantVolume { .. }
@@ -312,7 +328,7 @@ pub enum Steer {
     Resume,
     /// Restore the service's spec from an earlier release, as a new release.
     Undo {
-        /// The release to restore; `None` picks the latest in which the service's spec was different.
+        /// The release to restore; `None` picks the latest in which the service's spec was different and has served.
         to: Option<u64>,
     },
 }

@@ -109,8 +109,9 @@ impl EndpointProjection {
 /// The nodes that differ in what the table shows. A node's record also changes with each task that it gets.
 fn changed_nodes<'a>(before: &'a State, after: &'a State) -> impl Iterator<Item = NodeId> {
     State::nodes_changed(before, after).filter_map(|versions| {
-        let [old, new] =
-            versions.map(|node| node.map(|node| (&node.info, node.is_up(), node.is_shutting_down(), node.network)));
+        let [old, new] = versions.map(|node| {
+            node.map(|node| (&node.info, node.is_up(), node.is_shutting_down(), node.draining, node.network))
+        });
         old.or(new).filter(|_| old != new).map(|(info, ..)| info.id)
     })
 }
@@ -190,7 +191,9 @@ fn endpoint(state: &State, task: &Task, is_served: bool, stays_served: bool) -> 
         // Also a task that cannot move gets no more connections, before Docker stops it.
         Desired::Run if stays_served && state.is_node_shutting_down(task.node) => EndpointState::Draining,
         Desired::Run if task.status.is_ready() => EndpointState::Ready,
-        Desired::Run if task.status.phase == Phase::Running => EndpointState::Running,
+        Desired::Run if task.status.phase == Phase::Running && !task.status.has_lost_process() => {
+            EndpointState::Running
+        }
         Desired::Prepare | Desired::Run => EndpointState::Starting,
     };
     Some(Endpoint {

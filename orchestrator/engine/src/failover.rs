@@ -11,6 +11,7 @@ use proto_model::id::{NodeId, TaskId};
 use proto_model::limits::LEASE_MS;
 use proto_model::revision::Time;
 use proto_model::spec::OnLost;
+use proto_model::task_state::Phase;
 
 use crate::model::{Brake, Service, Task};
 use crate::state::State;
@@ -34,10 +35,17 @@ pub enum Hold {
     Until(Time),
 }
 
-/// `None` if the task's node is up, or the task may be replaced.
+/// `None` if the task is not lost, or may be replaced.
 pub fn hold(state: &State, service: &Service, task: &Task, now: Time) -> Option<Hold> {
     let node = state.node(task.node)?;
-    let due = node.down_since()?.after_ms(lost_after_ms(state, service).saturating_sub(LEASE_MS));
+    let wait_ms = lost_after_ms(state, service);
+    let due = match node.down_since() {
+        Some(since) => since.after_ms(wait_ms.saturating_sub(LEASE_MS)),
+        None if !state.is_stranded(task) => return None,
+        // It takes a while to tell that an engine hangs, and the task has been gone meanwhile.
+        None if task.status.has_lost_process() => task.phase_since.after_ms(wait_ms),
+        None => node.engine_down_since?.after_ms(wait_ms),
+    };
     match node.brake {
         _ if service.spec.failover.on_lost == Some(OnLost::Wait) => Some(Hold::Return),
         Brake::On => Some(Hold::Brake),
@@ -56,6 +64,13 @@ pub fn lease_end(state: &State, task: &Task) -> Option<Time> {
     let lease_ms = task.lease_ms.filter(|_| !task.fenced_off)?;
     let renewed = state.node(task.node)?.leases_renewed.max(task.created);
     Some(renewed.after_ms(lease_ms + lease_ms / 1_000 + KILL_MARGIN_MS))
+}
+
+/// Whether a node's leases are renewed. They are left to expire once its engine is down and no fenced task runs.
+pub fn renews(state: &State, node: NodeId) -> bool {
+    let is_engine_down = state.node(node).is_some_and(|node| node.engine_down_since.is_some());
+    let may_run = |task: &Task| !is_engine_down || task.status.phase == Phase::Running && !state.is_stranded(task);
+    state.tasks_on(node).any(|task| task.lease_ms.is_some() && may_run(task))
 }
 
 /// The tasks of a node that a renewal is for, each with the length of its lease.

@@ -14,8 +14,9 @@ use crate::state::State;
 pub fn table(state: &State) -> GatewayTable {
     let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
     let ours = Vec::from_iter(routes(state).filter(|(_, route)| !route.from_labels || obstacles.labels.is_none()));
+    let health_port = gateway.settings.health_port.unwrap_or(0);
     if ours.iter().all(|(_, route)| obstacles.to(route).is_some()) {
-        return GatewayTable::default();
+        return GatewayTable { health_port, ..GatewayTable::default() };
     }
     let needs_tls = ours.iter().any(|(_, route)| route.scheme != RouteScheme::Http);
     let managed = gateway
@@ -34,9 +35,11 @@ pub fn table(state: &State) -> GatewayTable {
         settings: GatewaySettings {
             http_port: gateway.settings.http_port.filter(|_| obstacles.http.is_none()),
             https_port: gateway.settings.https_port.filter(|_| obstacles.https.is_none() && needs_tls),
+            health_port: None,
             acme: AcmeSettings::default(),
             ..gateway.settings.clone()
         },
+        health_port,
         routes: ours.into_iter().map(|(key, route)| service_route(state, key, route)).collect(),
         certificates: certificates.into_iter().map(|(name, blobs)| CertificateSource { name, blobs }).collect(),
         challenges: gateway.certificates.values().filter_map(|c| c.order.as_ref()?.challenge.clone()).collect(),

@@ -9,7 +9,7 @@ use std::fmt;
 use super::failover::BRAKE_MS;
 use super::model::StopFirst;
 use super::state::State;
-use super::state::versions::{FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SHUTDOWNS, SLOT_VOLUMES};
+use super::state::versions::{ENGINE_LOSS, FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SHUTDOWNS, SLOT_VOLUMES};
 use super::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +75,10 @@ pub enum Reason {
     ProjectDeleted,
     /// The task's node is marked down.
     NodeLost {
+        node: NodeId,
+    },
+    /// The task does not run, and its node's Docker Engine cannot start it.
+    EngineDown {
         node: NodeId,
     },
     /// A replacement is not needed after all.
@@ -154,6 +158,7 @@ impl Reason {
             Reason::Prepares { because: StopFirst::HostPath { .. } } => HOST_PATHS,
             Reason::ServiceStopped | Reason::OneOffExpired => LIFECYCLE,
             Reason::HostShuttingDown { .. } => SHUTDOWNS,
+            Reason::EngineDown { .. } => ENGINE_LOSS,
             Reason::Prepares { because: StopFirst::Fenced }
             | Reason::ManySilent { .. }
             | Reason::StillSilent
@@ -182,6 +187,7 @@ impl Reason {
             Reason::NodeLost { node }
             | Reason::NodeCameBack { node }
             | Reason::NodeDraining { node }
+            | Reason::EngineDown { node }
             | Reason::HostShuttingDown { node }
             | Reason::DiskFull { node } => self.to_string().replace(&node.to_string(), &state.node_name(*node)),
             _ => self.to_string(),
@@ -213,6 +219,7 @@ impl Reason {
             Reason::ServiceRemoved => "service-removed",
             Reason::ProjectDeleted => "project-deleted",
             Reason::NodeLost { .. } => "node-lost",
+            Reason::EngineDown { .. } => "engine-down",
             Reason::NodeCameBack { .. } => "node-came-back",
             Reason::KeptFailing { .. } => "kept-failing",
             Reason::LeaseExpired => "lease-expired",
@@ -273,6 +280,7 @@ impl fmt::Display for Reason {
             Reason::ServiceRemoved => write!(f, "its service is being removed"),
             Reason::ProjectDeleted => write!(f, "its project is being deleted"),
             Reason::NodeLost { node } => write!(f, "{node} is lost"),
+            Reason::EngineDown { node } => write!(f, "the Docker Engine of {node} is down"),
             Reason::NodeCameBack { node } => write!(f, "the earlier task still runs on {node}"),
             Reason::KeptFailing { failures } => write!(f, "it failed {failures} times in a row on its node"),
             Reason::LeaseExpired => write!(f, "no sign of life for {}", span(LEASE_MS)),

@@ -32,10 +32,14 @@ pub enum Caller {
     Nobody,
 }
 
-/// The error for an identity that is no longer in State: it was revoked, or its node was removed.
+/// The error for an identity that is not in State: it was revoked, its node was removed, or this server is behind.
 pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
     match subject {
         Subject::Agent(node) if state.was_node_removed(*node) => removed(state, *node),
+        // Its agent tries the next server, and this one again.
+        Subject::Agent(node) if !state.is_node_revoked(*node) => Status::unavailable(format!(
+            "this server does not know {subject}: it may be behind the others; if this lasts, join again with a fresh token"
+        )),
         _ => Status::unauthenticated(format!("{subject} was revoked; join again with a fresh token")),
     }
 }

@@ -114,6 +114,7 @@ calls! {
         DeleteService        No  No  Yes Own No  No  Command      DeleteServiceRequest    |r| service(r.service.as_ref());
         ScaleService         No  No  Yes Own No  No  Command      ScaleServiceRequest     |r| service(r.service.as_ref());
         SteerRollout         No  No  Yes Own No  No  Leader       SteerRolloutRequest     |r| service(r.service.as_ref());
+        UndoProject          No  No  Yes Own No  No  Leader       UndoProjectRequest      |r| One(&r.project);
         GetHistory           No  No  Yes Own Own No  Leader       GetHistoryRequest       |r| service(r.service.as_ref());
         GetSnapshot          No  No  Yes Own Own No  Leader       GetSnapshotRequest      |r| Filter(&mut r.project);
         WatchSnapshot        No  No  Yes Own Own No  LeaderWatch;
@@ -161,6 +162,14 @@ calls! {
         KeepArtifact         No  No  Yes Own No  No  Leader       KeepArtifactRequest     |r| One(&r.project);
         ImportBuild          No  No  Yes Own No  No  Leader       ImportBuildRequest      |r| One(&r.project);
         PullImage            No  No  Yes Own No  No  Leader       PullImageRequest        |r| One(&r.project);
+    }
+    "wherry.v1.Alerts" {
+        GetAlerts            No  No  Yes Own Own No  Leader       GetAlertsRequest        |r| Filter(&mut r.project);
+        GetChannels          No  No  Yes Own Own No  Leader       GetChannelsRequest      |r| Filter(&mut r.project);
+        PutChannel           No  No  Yes No  No  No  Leader       PutChannelRequest       |_| Nothing;
+        RemoveChannel        No  No  Yes No  No  No  Leader       RemoveChannelRequest    |_| Nothing;
+        TestChannel          No  No  Yes No  No  No  Leader       TestChannelRequest      |_| Nothing;
+        Silence              No  No  Yes Own No  No  Leader       SilenceRequest          |r| One(r.subject.split('/').next().unwrap_or_default());
     }
     "wherry.v1.Services" {
         ChangeLifecycle      No  No  Yes Own No  No  Leader       ChangeLifecycleRequest  |r| One(&r.project);

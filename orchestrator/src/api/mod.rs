@@ -3,6 +3,7 @@
 //! Changes State only through Raft. Independent of `dispatcher`: streams from agents arrive through the switchboard.
 //! Every request is authorized by `access::admit`.
 
+mod alerts;
 mod artifacts;
 mod audit;
 mod blobs;
@@ -228,6 +229,11 @@ impl Control for Api {
     async fn steer_rollout(&self, request: Request<v1::SteerRolloutRequest>) -> Answer<v1::ApplyProjectResponse> {
         let (call, request) = admit_change(request)?;
         self.steer(&call, request).await.map(Response::new)
+    }
+
+    async fn undo_project(&self, request: Request<v1::UndoProjectRequest>) -> Answer<v1::ApplyProjectResponse> {
+        let (call, request) = admit_change(request)?;
+        self.undo(&call, request).await.map(Response::new)
     }
 
     async fn get_history(&self, request: Request<v1::GetHistoryRequest>) -> Answer<v1::GetHistoryResponse> {

@@ -18,7 +18,7 @@ use crate::access::{CallContext, admit, admit_change};
 use crate::engine::Command;
 use crate::engine::model::{ArtifactKey, SettingsChange, StoredLogin};
 use crate::engine::state::SHIPPING;
-use crate::registry_logins::salted;
+use crate::pki::salt::salted;
 
 /// Bytes of a registry's host, a user name, and a secret's name.
 const NAME_MAX_BYTES: usize = 255;
@@ -132,7 +132,7 @@ impl Api {
         changed(&self.change(call, id, Command::ChangeSettings { project, change }).await?).map(Response::new)
     }
 
-    async fn seal(&self, call: &CallContext, content: Vec<u8>) -> Result<BlobDigest, Status> {
+    pub(super) async fn seal(&self, call: &CallContext, content: Vec<u8>) -> Result<BlobDigest, Status> {
         let request = v1::PutBlobRequest { kind: v1::BlobKind::Secret.into(), content, ..Default::default() };
         Ok(BlobDigest(self.store_blob(call, request).await?.digest))
     }

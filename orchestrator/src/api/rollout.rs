@@ -1,7 +1,7 @@
 //! Rollout handlers: progress, history, and pause, resume and undo.
 
 use proto::cause::Cause;
-use proto::convert::required;
+use proto::convert::{parsed, required};
 use proto::id::{ServiceKey, Slot};
 use proto::spec::{ServiceMode, ServiceSpec};
 use proto::states::SlotState;
@@ -39,6 +39,15 @@ impl Api {
         let release = self.present().project(&project).map_or(0, |p| p.release);
         let (services, notices) = (Vec::new(), Vec::new());
         Ok(v1::ApplyProjectResponse { revision: revision.0, release, changed, services, notices })
+    }
+
+    pub(super) async fn undo(
+        &self,
+        call: &CallContext,
+        request: v1::UndoProjectRequest,
+    ) -> Result<v1::ApplyProjectResponse, Status> {
+        let project = parsed("project", &request.project).map_err(invalid)?;
+        applied(self.change(call, request.request, Command::UndoProject { project, to: request.to_release }).await?)
     }
 
     pub(super) fn history(&self, request: v1::GetHistoryRequest) -> Result<v1::GetHistoryResponse, Status> {
@@ -99,6 +108,7 @@ fn origin_words(origin: &Origin) -> String {
         Origin::Adopted => "adopted".to_owned(),
         Origin::ServiceDeleted { service } => format!("{service} deleted"),
         Origin::Undone { service, to } => format!("{service} undone to release {to}"),
+        Origin::ProjectUndone { to } => format!("undone to release {to}"),
         Origin::RolledBack { of, to, .. } => format!("release {of} rolled back to {to}"),
     }
 }

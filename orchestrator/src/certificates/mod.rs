@@ -19,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::engine::certificates::{CertificateStep, next_step, wanted};
 use crate::engine::gateway::may_differ;
+use crate::http_client::Failure;
 use acme::AcmeClient;
 pub use store::CertificateStore;
 pub use x509::{expiry, uncovered_name};
@@ -27,9 +28,6 @@ pub use x509::{expiry, uncovered_name};
 const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 const ORDERS_AT_ONCE: usize = 8;
 const HINTS_EVERY: Duration = Duration::from_secs(6 * 3_600);
-
-/// Ends as the text that `ctl why` shows; nobody acts on its kind.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 pub async fn run(store: CertificateStore, stop: CancellationToken) {
     let (mut leadership, store) = (store.raft.leadership(), Arc::new(store));

@@ -29,7 +29,7 @@ use super::projections::{Projections, SharedTable};
 use super::{Inner, Line};
 use crate::access::{self, Caller};
 use crate::engine::{
-    Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, SHUTDOWNS, State, WIREGUARD,
+    ALERTS, Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, SHUTDOWNS, State, WIREGUARD,
 };
 use crate::enrolment;
 use crate::leader::LeaseEvent;
@@ -405,6 +405,11 @@ impl Session {
         }
         if !self.dispatcher.state.borrow().has_inventories() {
             conditions.kept_volumes.clear();
+        }
+        if self.dispatcher.state.borrow().version() < ALERTS {
+            conditions.disk_warning.clear();
+            conditions.closed_ports.clear();
+            conditions.dataplane_failed = false;
         }
         conditions.shutting_down &= self.dispatcher.state.borrow().version() >= SHUTDOWNS;
         if self.propose(Command::ReportConditions { node: self.node, conditions }).await {

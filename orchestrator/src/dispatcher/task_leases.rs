@@ -10,7 +10,9 @@ use crate::raft::RaftHandle;
 pub(super) async fn renew(raft: &RaftHandle, node: NodeId, asked: v1::RenewLeases) -> Option<v1::TaskLeases> {
     let mut states = raft.state();
     // A node without fenced tasks causes no log entries.
-    states.borrow().tasks_on(node).find_map(|task| task.lease_ms)?;
+    if !failover::renews(&states.borrow(), node) {
+        return None;
+    }
     let applied = raft.propose(None, Command::RenewLeases { node }).await.ok()?;
     let Outcome::Done { revision, .. } = applied.outcome else { return None };
     let state = states.wait_for(|state| state.revision() >= revision).await.ok()?.clone();

@@ -5,6 +5,7 @@
 pub mod authority;
 pub mod certificates;
 pub mod key_file;
+pub mod salt;
 pub mod seal;
 pub mod sealer;
 #[cfg(test)]

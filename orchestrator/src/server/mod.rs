@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::{self, Gate, Refusals};
+use crate::alerts::Alerting;
 use crate::api::{Api, ApiContext, ServerSelf};
 use crate::audit_log;
 use crate::certificates::CertificateStore;
@@ -248,6 +249,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(access::refusals::keep(noted, raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(audit_log::follow(raft.state(), stop.clone())),
         tokio::spawn(crate::certificates::run(store, stop.clone())),
+        tokio::spawn(Alerting { raft: raft.clone(), sealer: sealer.clone(), clock: clock.clone() }.run(stop.clone())),
         tokio::spawn(crate::image_ports::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(crate::artifacts::run(artifacts, stop.clone())),

@@ -13,10 +13,14 @@ pub const STILL_REGISTERED: &str = "drains once it is out of the load balancing 
 pub const STOPPED_FROM_OUTSIDE: &str = "its container was stopped from outside";
 pub const DRIFTED: &str = "something had put a copy in the container's place";
 pub const DATA_BLOCKED: &str = "not started, to protect its data: ";
+pub const PROCESS_GONE: &str = "its process has exited, and Docker has not said how";
+/// Begins a warning. From the second kill on, the count follows.
+pub const CHILD_KILLED: &str = "the kernel has killed a child process for lack of memory";
 
-/// A warning about a container for a sentence. All but that of drift are Docker's words.
+/// A warning about a container for a sentence. All but the agent's own two are Docker's words.
 pub fn attributed(warning: &str) -> String {
-    format!("{}{warning}", if warning.starts_with(DRIFTED) { "" } else { "the engine says: " })
+    let is_own = warning.starts_with(DRIFTED) || warning.starts_with(CHILD_KILLED);
+    format!("{}{warning}", if is_own { "" } else { "the engine says: " })
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

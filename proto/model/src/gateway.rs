@@ -15,6 +15,9 @@ pub struct GatewayTable {
     /// In the order of their names.
     pub certificates: Vec<CertificateSource>,
     pub challenges: Vec<AcmeChallenge>,
+    /// The port of each node's health URL; 0 if there is none. Not in `settings`: older agents refuse an unknown one.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub health_port: u16,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,15 @@ impl GatewayTable {
     pub fn is_empty(&self) -> bool {
         self.routes.is_empty()
     }
+
+    /// Whether it has neither a route nor a health URL.
+    pub fn is_unused(&self) -> bool {
+        self.is_empty() && self.health_port == 0
+    }
+}
+
+fn is_zero(port: &u16) -> bool {
+    *port == 0
 }
 
 /// About how many bytes a route and its certificates add to the table.

@@ -148,3 +148,8 @@ pub const PROJECT_SETTINGS_MAX: usize = 500;
 pub const PASSWORD_MAX_BYTES: usize = 16 * 1024;
 /// Routes of a host that its node reports.
 pub const NODE_ROUTES_MAX: usize = 256;
+
+/// The alert channels of a cluster, and its silences.
+pub const ALERT_CHANNELS_MAX: usize = 100;
+pub const SILENCES_MAX: usize = 1_000;
+pub const CHANNEL_URL_MAX_BYTES: usize = 4_096;

@@ -92,6 +92,31 @@ pub struct NodeConditions {
     /// Its host is shutting down. While the node is down: it was shut down in order. Since State version 11.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shutting_down: bool,
+    /// `engine_problem` is a failure of the data plane, and Docker answers. Since State version 11.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dataplane_failed: bool,
+    /// Which disk is nearly full; empty if none is. Since State version 11.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub disk_warning: String,
+    /// Since State version 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closed_ports: Vec<ClosedPort>,
+}
+
+impl NodeConditions {
+    pub fn is_engine_down(&self) -> bool {
+        !self.engine_problem.is_empty() && !self.dataplane_failed
+    }
+}
+
+/// A port that a route leads to, and on which a ready task does not listen.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClosedPort {
+    pub task: TaskId,
+    pub port: u16,
+    /// Where it does listen: `8080`, or `127.0.0.1:9000` for a socket that only the container itself can reach.
+    pub listening: Vec<String>,
 }
 
 /// One published port on one node.

@@ -28,6 +28,9 @@ pub struct OverlayNode {
     /// It has a private address, but reaches the servers over the internet.
     #[serde(default)]
     pub behind_nat: bool,
+    /// An operator wants it empty, so its health URL fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draining: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +134,7 @@ mod tests {
             wireguard: Some(WireguardInfo { public_key: WireguardKey([1; 32]), port: 7 }),
             encrypt,
             behind_nat: false,
+            draining: false,
         }
     }
 

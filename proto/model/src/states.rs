@@ -31,6 +31,23 @@ macro_rules! states {
 }
 
 states! {
+    /// What an alert is about.
+    AlertKind {
+        NodeDown = "node-down", EngineDown = "engine-down", ServerDown = "server-down", DiskFull = "disk-full",
+        DiskFilling = "disk-filling", Certificate = "certificate-not-renewed", RolledBack = "rolled-back",
+        RolloutStuck = "rollout-stuck", OutOfMemory = "out-of-memory", CrashLoop = "crash-loop",
+        NoReadyTask = "no-ready-task", ReplicasMissing = "replicas-missing", PortClosed = "port-closed",
+        PortTaken = "port-taken", Test = "test"
+    }
+    /// `Critical` means that users are not served, or soon will not be.
+    Severity { Warning = "warning", Critical = "critical" }
+    /// `Pending` while its delay runs; `Ending` while it is gone, but not for long enough.
+    AlertState { Pending = "pending", Firing = "firing", Silenced = "silenced", Ending = "ending" }
+    /// The protocol of an alert channel.
+    ChannelType {
+        Webhook = "webhook", Slack = "slack", Discord = "discord", Ntfy = "ntfy", Telegram = "telegram",
+        PagerDuty = "pagerduty", Alertmanager = "alertmanager", Email = "email", Heartbeat = "heartbeat"
+    }
     /// Of a service or a project. Ordered from worst to best.
     ServiceState {
         Failed = "failed", Degraded = "degraded", Paused = "paused", RollingBack = "rolling-back",

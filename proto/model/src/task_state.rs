@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::cause::Cause;
+use crate::cause::{CHILD_KILLED, Cause, PROCESS_GONE};
 use crate::revision::Wall;
 
 /// The lifecycle phase of a task's container. Only moves forward within one incarnation (start attempt).
@@ -127,6 +127,16 @@ impl TaskStatus {
     /// Whether the task may receive traffic.
     pub fn is_ready(&self) -> bool {
         self.phase == Phase::Running && matches!(self.health, Health::None | Health::Healthy)
+    }
+
+    /// Whether the kernel has shown that the process is gone, while Docker's last word is that it runs.
+    pub fn has_lost_process(&self) -> bool {
+        self.phase == Phase::Running && self.message == PROCESS_GONE
+    }
+
+    /// The warning that counts the container's child processes which were killed for lack of memory.
+    pub fn child_kills(&self) -> Option<&String> {
+        self.warnings.iter().find(|warning| warning.starts_with(CHILD_KILLED))
     }
 
     pub fn cause(&self) -> Cause<'_> {

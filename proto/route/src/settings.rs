@@ -25,6 +25,9 @@ const CHALLENGES: &[(&str, ChallengeKind)] =
 pub struct GatewaySettings {
     pub http_port: Option<u16>,
     pub https_port: Option<u16>,
+    /// Where each node tells load balancers whether it should get traffic. Since State version 11.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_port: Option<u16>,
     pub labels: LabelRoutes,
     pub access_log: Option<AccessLogFormat>,
     /// Load balancers whose `X-Forwarded-*` or PROXY headers are believed.
@@ -76,6 +79,7 @@ impl Default for GatewaySettings {
         GatewaySettings {
             http_port: Some(80),
             https_port: Some(443),
+            health_port: None,
             labels: LabelRoutes::Auto,
             access_log: None,
             trusted_proxies: Vec::new(),
@@ -91,6 +95,7 @@ impl GatewaySettings {
         let entries = [
             ("http-port", self.http_port.map(|port| port.to_string())),
             ("https-port", self.https_port.map(|port| port.to_string())),
+            ("health-port", self.health_port.map(|port| port.to_string())),
             ("labels", word(LABELS, self.labels)),
             ("access-log", word(LOGS, self.access_log)),
             ("trusted-proxies", Some(self.trusted_proxies.join(",")).filter(|list| !list.is_empty())),
@@ -110,6 +115,9 @@ impl GatewaySettings {
         if self.http_port.is_some() && self.http_port == self.https_port {
             return Err("`http-port` and `https-port` must differ".to_owned());
         }
+        if self.health_port.is_some() && [self.http_port, self.https_port].contains(&self.health_port) {
+            return Err("`health-port` must differ from `http-port` and `https-port`".to_owned());
+        }
         if self.proxy_protocol && self.trusted_proxies.is_empty() {
             return Err("`proxy-protocol` needs `trusted-proxies`: name the load balancer's addresses".to_owned());
         }
@@ -127,6 +135,7 @@ impl GatewaySettings {
             _ if value.len() > VALUE_MAX_BYTES => return Err(format!("it is longer than {VALUE_MAX_BYTES} bytes")),
             ("http-port", _) => self.http_port = port()?,
             ("https-port", _) => self.https_port = port()?,
+            ("health-port", _) => self.health_port = port()?,
             ("labels", _) => self.labels = choice(LABELS, value)?,
             ("access-log", _) => self.access_log = choice(LOGS, value)?,
             ("proxy-protocol", _) => self.proxy_protocol = choice(SWITCH, value)?,

@@ -27,6 +27,7 @@ mirror!(OverlayNode {
     up: same,
     wireguard: message_if,
     encrypt: same,
+    draining: same,
     behind_nat: same
 });
 mirror!(Ranges { containers: text, services: text });

@@ -3,7 +3,7 @@
 use super::{ConvertError, required};
 use crate::finding::Finding;
 use crate::id::TaskId;
-use crate::node::{ForwardStatus, NodeConditions, NodeInfo, OrphanedContainer};
+use crate::node::{ClosedPort, ForwardStatus, NodeConditions, NodeInfo, OrphanedContainer};
 use crate::overlay::WireguardInfo;
 use crate::v1;
 
@@ -34,10 +34,22 @@ mirror!(NodeConditions {
     network_problem: same,
     network_repair: same,
     gateway_problem: same,
+    disk_warning: same,
+    dataplane_failed: same,
+    closed_ports: list,
 });
+mirror!(ClosedPort { task: via(task_to, task_from), port: port, listening: same });
 mirror!(Finding { check: same, level: text, message: same, remedy: same, command: same });
 mirror!(WireguardInfo { public_key: text, port: port });
 mirror!(ForwardStatus { service: message, port: message, bound: port_or_zero, problem: same });
+
+fn task_to(task: &TaskId) -> u64 {
+    task.0
+}
+
+fn task_from(_field: &str, number: u64) -> Result<TaskId, ConvertError> {
+    Ok(TaskId(number))
+}
 
 impl From<&OrphanedContainer> for v1::Stranger {
     fn from(s: &OrphanedContainer) -> Self {

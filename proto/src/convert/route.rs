@@ -44,7 +44,13 @@ mirror!(Redirect { pattern: same, replacement: same, permanent: same });
 mirror!(RewritePath { pattern: same, replacement: same });
 mirror!(HeaderChanges { request: same, response: same });
 mirror!(Cors { origins: same, methods: same, headers: same, expose_headers: same, credentials: same, max_age_s: same });
-mirror!(GatewayTable { settings: via(settings_to, settings_from), routes: list, certificates: list, challenges: list });
+mirror!(GatewayTable {
+    settings: via(settings_to, settings_from),
+    routes: list,
+    certificates: list,
+    challenges: list,
+    health_port: port_or_zero
+});
 mirror!(ServiceRoute { service: message, route: message, auth_services: map });
 mirror!(CertificateSource { name: same, blobs: same });
 mirror!(AcmeChallenge { host: same, token: same, key_authorization: same });

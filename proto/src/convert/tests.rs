@@ -150,6 +150,7 @@ fn table() -> EndpointTable {
             wireguard: node().wireguard,
             encrypt: true,
             behind_nat: true,
+            draining: true,
         }]
         .into(),
         ranges: crate::ranges::choose_range(&[], 16),
@@ -214,6 +215,9 @@ fn conditions() -> NodeConditions {
         gateway_problem: "port 80 is taken".to_owned(),
         kept_volumes: Vec::new(),
         shutting_down: true,
+        dataplane_failed: true,
+        disk_warning: "little is free".to_owned(),
+        closed_ports: vec![crate::node::ClosedPort { task: TaskId(8), port: 80, listening: vec!["81".to_owned()] }],
     }
 }
 

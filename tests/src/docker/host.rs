@@ -23,6 +23,8 @@ pub struct Host {
     pub program: PathBuf,
     /// What its agent allows containers.
     pub allow: &'static str,
+    /// For every command, and for the programs that it starts.
+    pub variables: Vec<(&'static str, String)>,
 }
 
 /// A running task of a host.
@@ -38,7 +40,13 @@ impl Host {
     pub fn bare(kind: EngineKind) -> Host {
         let engine = PrivateEngine::start(kind);
         let program = program().with_file_name("wherry");
-        Host { net: Netns::named(engine.namespace()), engine, program, allow: "host-network,net-raw" }
+        Host {
+            net: Netns::named(engine.namespace()),
+            engine,
+            program,
+            allow: "host-network,net-raw",
+            variables: Vec::new(),
+        }
     }
 
     /// A cluster of one host.
@@ -104,7 +112,7 @@ impl Host {
     fn run(&self, command: &mut Command, words: &[&str]) -> Said {
         command.current_dir(self.engine.beside());
         command.env("DOCKER_HOST", self.engine.host()).env("WHERRY_SOCKET", self.path("run/api.sock"));
-        command.env("HOME", self.engine.beside()).env("NO_COLOR", "1");
+        command.env("HOME", self.engine.beside()).env("NO_COLOR", "1").envs(self.variables.clone());
         let scratch = tempfile::tempdir_in(self.engine.beside()).expect("a temporary directory");
         run(command, scratch.path(), words)
     }

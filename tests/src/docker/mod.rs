@@ -9,6 +9,7 @@
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
 pub mod cluster;
+pub mod daemon;
 pub mod dev;
 pub mod engine;
 pub mod engine_kind;

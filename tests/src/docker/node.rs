@@ -52,6 +52,11 @@ impl Node {
         self.agent.kill().and_then(|()| self.agent.wait()).expect("it ends");
     }
 
+    /// Whether its agent has ended by itself, and well.
+    pub fn has_agent_ended(&mut self) -> bool {
+        self.agent.try_wait().expect("a child").inspect(|status| assert!(status.success(), "{status}")).is_some()
+    }
+
     pub fn start_agent(&mut self) {
         self.agent = self.command.spawn().expect("it was started before");
     }

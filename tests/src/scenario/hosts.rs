@@ -19,6 +19,9 @@ impl World {
                 return self.settle();
             }
             ["recovery", ref rest @ ..] => return self.obey_about_recovery(rest),
+            ["alerts", ref rest @ ..] => return self.obey_about_alerts(rest),
+            ["trouble", ref rest @ ..] => return self.obey_about_troubles(rest),
+            ["undo-project", name] => Command::UndoProject { project: parse(name)?, to: None },
             ["forecast", name] => return self.forecast(name),
             ["renew", name] => return self.renew(name),
             [verb @ ("drain" | "activate"), name] => {
@@ -83,6 +86,10 @@ impl World {
 
     fn renew(&mut self, name: &str) -> Done {
         let node = self.id(name)?;
+        if self.state.tasks_on(node).any(|task| task.lease_ms.is_some()) && !failover::renews(&self.state, node) {
+            self.say("not renewed");
+            return Ok(());
+        }
         self.command(Command::RenewLeases { node });
         let tasks: Vec<String> = failover::leases(&self.state, node).map(|(task, _)| task.to_string()).collect();
         self.say(format!("may run: [{}]", tasks.join(", ")));

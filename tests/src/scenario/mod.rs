@@ -1,8 +1,9 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts` and `recovery`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery` and `alerts`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
+mod alerts;
 mod data;
 mod hosts;
 mod recovery;

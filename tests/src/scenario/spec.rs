@@ -19,6 +19,10 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "cpu" => spec.reservations.cpu_millis = parse(value)?,
             "memory" => spec.reservations.memory_bytes = parse::<u64>(value)? << 20,
             "port" => spec.ports.push(port(value, PortMode::Ingress)?),
+            "route" => {
+                let (name, rule) = ("main".to_owned(), format!("Host(`{value}`)"));
+                spec.routes.push(proto::route::Route { name, rule, port: 80, ..Default::default() });
+            }
             "host-port" => spec.ports.push(port(value, PortMode::Host)?),
             "alias" => {
                 spec.aliases.entry("default".to_owned()).or_default().insert(value.to_owned());

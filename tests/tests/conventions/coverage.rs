@@ -44,6 +44,7 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("OneOffExpired", Reason::OneOffExpired),
         ("ProjectDeleted", Reason::ProjectDeleted),
         ("NodeLost", Reason::NodeLost { node: NodeId(BLANK) }),
+        ("EngineDown", Reason::EngineDown { node: NodeId(BLANK) }),
         ("NodeCameBack", Reason::NodeCameBack { node: NodeId(BLANK) }),
         ("KeptFailing", Reason::KeptFailing { failures: BLANK as u32 }),
         ("LeaseExpired", Reason::LeaseExpired),

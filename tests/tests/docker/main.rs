@@ -5,6 +5,7 @@ mod bad_release;
 mod bad_update;
 mod beside;
 mod canary;
+mod causes;
 mod chaos;
 mod compose;
 mod data;

@@ -37,6 +37,9 @@ pub struct NetworkPlan {
     /// The gateway's, with their keys. Left out of the saved plan.
     #[serde(default)]
     pub certificates: Certificates,
+    /// The host is shutting down, so its health URL fails.
+    #[serde(default)]
+    pub shutting_down: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +80,7 @@ impl NetworkPlan {
             changing: BTreeSet::new(),
             paused: BTreeSet::new(),
             certificates: Certificates::new(),
+            shutting_down: false,
         }
     }
 

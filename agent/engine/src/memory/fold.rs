@@ -100,6 +100,9 @@ impl TaskMemory {
         let known = self.status.container_id == id && self.status.started_at == Some(started_at);
         if known && self.status.phase == Phase::Running {
             self.gap = 0;
+            if self.status.has_lost_process() {
+                return;
+            }
             // Health can change without a probe: the image turned out to have no check, or hooks finished.
             if at_start == Health::None || !assignment.container.hooks.post_start.is_empty() {
                 let checked = if at_start == Health::None { at_start } else { self.history.health };
@@ -153,6 +156,7 @@ impl TaskMemory {
 
     /// Records the container's exit: updates the status and failure count, and schedules the restart.
     fn ended(&mut self, exit: &Exit, policy: RestartPolicy, now: Time, wall: Wall) {
+        self.settle_oom_event(exit);
         if std::mem::take(&mut self.halted) {
             return self.change(|status| {
                 status.phase = Phase::Exited;
@@ -186,7 +190,7 @@ impl TaskMemory {
             status.phase = Phase::Exited;
             status.health = Health::None;
             status.exit_code = exit.code;
-            status.oom_killed = exit.oom_killed;
+            status.oom_killed = exit.is_for_memory();
             status.message = shortened(message);
             status.started_at = status.started_at.or(exit.started_at);
             status.finished_at = exit.finished_at.or(Some(wall));
@@ -222,7 +226,7 @@ impl TaskMemory {
                 status.phase = Phase::Exited;
                 status.health = Health::None;
                 status.exit_code = exit.code;
-                status.oom_killed = exit.oom_killed;
+                status.oom_killed = exit.is_for_memory();
                 status.finished_at = exit.finished_at.or(Some(wall));
             });
         }
@@ -239,7 +243,7 @@ fn last_exit<'a>(assignment: &Assignment, observed: &'a Observed) -> Option<&'a 
 fn cause(exit: &Exit) -> String {
     match exit {
         Exit { error, .. } if !error.is_empty() => error.clone(),
-        Exit { oom_killed: true, .. } => "the kernel killed it for memory".into(),
+        _ if exit.is_for_memory() => "the kernel killed it for memory".into(),
         Exit { code: Some(code), .. } => format!("{EXITED_WITH}{code}"),
         Exit { code: None, .. } => "its process ended".into(),
     }

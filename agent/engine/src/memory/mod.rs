@@ -5,6 +5,7 @@
 
 mod deregistration;
 mod fold;
+mod kernel;
 mod post_start;
 
 use proto_model::assignment::{Assignment, AssignmentSet, Desired};
@@ -103,6 +104,9 @@ pub struct TaskMemory {
     /// Docker sent a `die` event that no inspect has confirmed yet.
     #[serde(skip)]
     pub die_event_pending: bool,
+    /// Docker has reported a kill for lack of memory, and it is not known yet whether the container survives it.
+    #[serde(skip)]
+    pub oom_event_pending: bool,
     /// A Docker call had an unknown outcome. The task takes no step until it is observed again.
     #[serde(skip)]
     pub outcome_unknown: bool,
@@ -265,6 +269,7 @@ impl Memory {
         if task.status.incarnation != incarnation
             || task.status.phase != Phase::Running
             || task.unhealthy_stop_reason.is_some()
+            || task.status.has_lost_process()
         {
             return;
         }

@@ -26,8 +26,9 @@ use crate::output::style::{DIM, PALETTE, PLAIN, paint};
 use crate::session::Session;
 use crate::time::rfc3339;
 
-/// A line longer than this is shown in pieces, so that memory stays bounded.
-const LINE_MAX_BYTES: usize = 64 * 1024;
+/// Unfinished lines are shown in pieces beyond these sizes, each and all together, so that memory stays bounded.
+const LINE_MAX_BYTES: usize = 16 << 20;
+const PARTIAL_MAX_BYTES: usize = 128 << 20;
 const PATTERN_MAX_BYTES: Option<usize> = Some(8 << 20);
 
 pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure> {
@@ -242,18 +243,17 @@ impl Printer {
         }
         let key = (of.source.clone(), of.task, line.stderr);
         let (mut at, mut bytes) = self.partial.remove(&key).unwrap_or((line.at_unix_ns, Vec::new()));
-        bytes.extend_from_slice(line.bytes);
-        let mut rest = bytes.as_slice();
-        while let Some(end) =
-            rest.iter().position(|b| *b == b'\n').or((rest.len() > LINE_MAX_BYTES).then_some(LINE_MAX_BYTES))
-        {
-            self.write(text, prefix, of, Line { at_unix_ns: at, bytes: &rest[..end], ..line });
-            let skip = usize::from(rest.get(end) == Some(&b'\n'));
-            rest = &rest[end + skip..];
-            at = line.at_unix_ns;
+        let others: usize = self.partial.values().map(|(_, bytes)| bytes.len()).sum();
+        for piece in line.bytes.split_inclusive(|byte| *byte == b'\n') {
+            let end = piece.strip_suffix(b"\n");
+            bytes.extend_from_slice(end.unwrap_or(piece));
+            if end.is_some() || bytes.len() > LINE_MAX_BYTES || others + bytes.len() > PARTIAL_MAX_BYTES {
+                self.write(text, prefix, of, Line { at_unix_ns: at, bytes: &std::mem::take(&mut bytes), ..line });
+                at = line.at_unix_ns;
+            }
         }
-        if !rest.is_empty() {
-            self.partial.insert(key, (at, rest.to_vec()));
+        if !bytes.is_empty() {
+            self.partial.insert(key, (at, bytes));
         }
     }
 
@@ -359,7 +359,12 @@ mod tests {
 
     #[test]
     fn a_line_without_end_does_not_fill_memory() {
-        let long = "x".repeat(LINE_MAX_BYTES + 10);
-        assert_eq!(printed(LogFormat::default(), &[lines("s/web.1", 1, &[&long])]).lines().count(), 2);
+        let piece = "x".repeat(16 << 10);
+        let line_of = |pieces: usize| {
+            let all = [lines("s/web.1", 1, &[vec![piece.as_str(); pieces], vec!["END\n"]].concat())];
+            Vec::from_iter(printed(LogFormat::default(), &all).lines().map(str::len))
+        };
+        assert_eq!(line_of(64), [(1 << 20) + 3], "a line of a megabyte stays whole");
+        assert_eq!(line_of(LINE_MAX_BYTES / piece.len() + 2).len(), 2);
     }
 }

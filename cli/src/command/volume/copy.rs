@@ -301,7 +301,12 @@ fn running_services(snapshot: &v1::Snapshot, volumes: &[ChosenVolume]) -> Vec<Wa
         let is_due = |s: &v1::Service| {
             s.state() == Some(ServiceState::Running) || s.state() == Some(ServiceState::Failed) && mounts(s)
         };
-        let running = snapshot.services.iter().filter(|s| is_due(s) && !s.one_off);
+        // The others are not stopped, and one that crashes is `running` now and then.
+        let is_stopped = |s: &v1::Service| {
+            let name = s.key.as_ref().map(crate::name::full).unwrap_or_default();
+            volumes.iter().any(|one| one.volume.services.contains(&name) || one.volume.service == s.key)
+        };
+        let running = snapshot.services.iter().filter(|s| is_due(s) && is_stopped(s) && !s.one_off);
         let own = running
             .filter_map(|s| Some((s.key.clone().filter(|key| key.project == project.name)?.service, s.replicas)));
         WaitGoal { project: project.name.clone(), services: own.collect(), ..WaitGoal::default() }

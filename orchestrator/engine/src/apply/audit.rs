@@ -105,6 +105,11 @@ fn what(command: &Command) -> Option<What> {
             service("Run", key, format!("{} as {name}", program.map_or("its command", String::as_str)))
         }
         Command::SteerRollout { service: key, how } => service("SteerRollout", key, steered(*how)),
+        Command::UndoProject { project: name, to } => project("UndoProject", name, steered(Steer::Undo { to: *to })),
+        Command::ChangeAlerts { change } => {
+            let (call, project, object, detail) = super::alerts::describe(change)?;
+            about(call, project, object, detail)
+        }
         Command::PutToken { token } => {
             let detail = match &token.grant {
                 Grant::Agent => "agent".to_owned(),

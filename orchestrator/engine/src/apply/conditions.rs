@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::done;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
+use crate::state::versions::ENGINE_LOSS;
 
 /// Stores a node's conditions, and records an event when a problem appears or clears.
 pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions) -> Outcome {
@@ -26,6 +27,9 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
             "" => state.record(subject.clone(), "disk-usable", "its disk has room again".to_owned()),
             problem => state.record(subject.clone(), "disk-problem", problem.to_owned()),
         }
+    }
+    if known.conditions.disk_warning.is_empty() && !conditions.disk_warning.is_empty() {
+        state.record(subject.clone(), "disk-filling", conditions.disk_warning.clone());
     }
     if known.conditions.certificate_problem != conditions.certificate_problem {
         match conditions.certificate_problem.as_str() {
@@ -53,6 +57,8 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     super::volume::keep_refused(state, id, &conditions.kept_volumes);
     let mut node = (*known).clone();
     node.conditions = conditions.clone();
+    let is_engine_down = state.version >= ENGINE_LOSS && conditions.is_engine_down();
+    node.engine_down_since = is_engine_down.then(|| known.engine_down_since.unwrap_or(state.clock));
     if known.is_shutting_down() != node.is_shutting_down() {
         // Plans that count on the node are void.
         node.modified = state.revision;

@@ -2,6 +2,7 @@
 //!
 //! One file per family of commands. No side effects outside State.
 
+mod alerts;
 mod artifact;
 mod audit;
 mod conditions;
@@ -36,6 +37,7 @@ mod server;
 #[cfg(test)]
 mod shipping_tests;
 mod status;
+mod undo;
 mod volume;
 #[cfg(test)]
 mod world;
@@ -121,6 +123,8 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::ChangeLifecycle { project, services, action } => lifecycle::change(state, project, services, *action),
         Command::Run { service, name, options } => one_off::run(state, service, name, options),
         Command::SteerRollout { service, how } => rollout::steer(state, service, *how),
+        Command::UndoProject { project, to } => undo::project(state, project, *to),
+        Command::ChangeAlerts { change } => alerts::change(state, change),
         // Unreachable: handled before the version check above.
         Command::RaiseVersion { .. } => done(state, false),
         Command::RegisterNode { info } => node::register(state, info),

@@ -58,6 +58,7 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
         returned: None,
         refill_at: super::failover::auto_refill(state),
         leases_renewed: Time(0),
+        engine_down_since: None,
     };
     state.record(info.hostname.clone(), "node-registered", format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));

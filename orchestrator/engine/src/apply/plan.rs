@@ -240,6 +240,7 @@ fn forget_service(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resul
     if state.services.remove(key).ok_or("it is gone already")?.is_one_off() {
         super::one_off::remove_volumes(state, key);
     }
+    super::alerts::forget_failures(state, key);
     state.record(key.to_string(), "service-removed", reason.to_string());
     Ok(())
 }

@@ -2,18 +2,19 @@
 
 use proto_model::id::{ServiceKey, ServiceName, Slot};
 use proto_model::limits::RELEASES_KEPT;
-use proto_model::spec::{ProjectSpec, ServiceSpec, VolumeSpec};
+use proto_model::spec::{ProjectSpec, ServiceMode, ServiceSpec, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::rollout_start;
 use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
-use crate::model::{Origin, Project, Release, Service, StopFirst};
+use crate::model::{Origin, Project, Release, Service, StopFirst, Task};
 use crate::networks;
 use crate::outcome::{Outcome, Rejection, ServiceChange};
+use crate::placement::filter::check_eligible;
 use crate::state::State;
-use crate::state::versions::{HOST_PATHS, RESERVATIONS};
+use crate::state::versions::{CONSTRAINTS_MOVE, HOST_PATHS, RESERVATIONS};
 
 /// The inputs for a new release.
 pub(super) struct NewRelease {
@@ -58,6 +59,8 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     if !unchanged {
         let noted = state.projects.get(&name).cloned();
         put_release(state, noted.as_deref(), spec, origin);
+    } else if origin == Origin::Applied {
+        super::alerts::accept_rollbacks(state, &name);
     }
     let release = state.projects.get(&name).map_or(0, |p| p.release);
     Outcome::Project { revision: state.revision, release, changed: !unchanged, services, notices }
@@ -183,6 +186,7 @@ fn put_service(
     let volumes = volumes_used(wanted, &project.volumes);
     let present = state.services.get(&key).cloned();
     let mut spec_hash = spec_hash(state, present.as_deref(), wanted, &volumes);
+    let restarts = restarts || present.as_ref().is_some_and(|present| must_move(state, present, wanted));
     // Force new containers for an unchanged spec by deriving a new hash. It persists until the spec changes.
     if restarts && present.as_ref().is_some_and(|p| !p.removing && p.spec_hash == spec_hash) {
         spec_hash = proto_model::digest::short_hash(&(&spec_hash, release));
@@ -226,6 +230,16 @@ fn put_service(
     change
 }
 
+/// Whether new constraints rule out a node on which the service runs. A global service follows them without an update.
+fn must_move(state: &State, present: &Service, wanted: &ServiceSpec) -> bool {
+    let is_ruled_out =
+        |task: &Arc<Task>| state.node(task.node).is_some_and(|node| check_eligible(wanted, node).is_err());
+    state.version >= CONSTRAINTS_MOVE
+        && wanted.mode != ServiceMode::Global
+        && present.spec.placement.constraints != wanted.placement.constraints
+        && state.tasks_of(&present.key).filter(|t| t.is_wanted() && !t.is_complete()).any(is_ruled_out)
+}
+
 /// Keeps the existing hash if the spec is equivalent, even if an older version computed it differently.
 fn spec_hash(
     state: &State,
@@ -245,7 +259,8 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, spec: Pr
     let number = next_release(present);
     let mut releases = present.map(|p| p.releases.clone()).unwrap_or_default();
     let name = spec.name.clone();
-    releases.push(Release { number, at: state.wall, spec: Arc::new(spec), origin, outcomes: BTreeMap::new() });
+    let spec = Arc::new(spec);
+    releases.push(Release { number, at: state.wall, spec, origin, outcomes: BTreeMap::new(), accepted: false });
     if releases.len() > RELEASES_KEPT {
         releases.remove(0);
     }

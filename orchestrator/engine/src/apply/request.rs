@@ -3,7 +3,7 @@
 use proto_model::digest::hash_u64;
 
 use crate::command::{Command, Stamped};
-use crate::model::SettingsChange;
+use crate::model::{AlertChange, SettingsChange};
 use crate::state::hash::hash_encoded;
 use crate::state::requests::Request;
 
@@ -23,6 +23,7 @@ fn content(command: &Command) -> u64 {
         | Command::ChangeLifecycle { .. }
         | Command::Run { .. }
         | Command::SteerRollout { .. }
+        | Command::UndoProject { .. }
         | Command::RevokeToken { .. }
         | Command::RevokeIdentity { .. }
         | Command::PromoteServer { .. }
@@ -41,6 +42,11 @@ fn content(command: &Command) -> u64 {
             hash_u64(&(project, registry, &login.username))
         }
         Command::ChangeSettings { .. } => hash_encoded(command),
+        // The digest of a URL is salted.
+        Command::ChangeAlerts { change: AlertChange::PutChannel { name, channel, .. } } => {
+            hash_u64(&(name, &channel.host, &channel.project))
+        }
+        Command::ChangeAlerts { .. } => hash_encoded(command),
         Command::PutBlob { digest, .. } => hash_u64(digest),
         Command::Rebalance { .. } => hash_u64(&"rebalance"),
         Command::BeginKeyRotation { .. } => hash_u64(&"rotate"),

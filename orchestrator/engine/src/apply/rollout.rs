@@ -1,10 +1,10 @@
 //! Applies rollout transitions from plans (fail, pause, roll back, finish) and operators (pause, resume, undo).
 
-use proto_model::id::{ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::id::{ServiceKey, Slot, TaskId};
 use proto_model::task_state::TaskStatus;
 use std::sync::Arc;
 
-use super::release::{self, NewRelease};
+use super::release;
 use super::rollout_start::{fresh, note_outcome};
 use super::{Refused, done, refusal};
 use crate::command::Steer;
@@ -259,7 +259,7 @@ pub(super) fn steer(state: &mut State, key: &ServiceKey, how: Steer) -> Outcome 
         return refusal;
     }
     match how {
-        Steer::Undo { to } => undo(state, &project, &service, to),
+        Steer::Undo { to } => super::undo::service(state, &project, &service, to),
         Steer::Pause => pause_by_operator(state, &service),
         Steer::Resume => resume(state, &service),
     }
@@ -313,46 +313,4 @@ fn resume(state: &mut State, service: &Service) -> Outcome {
         state.tasks.insert(task.id, Arc::new(task));
     }
     done(state, true)
-}
-
-/// Restores the service's spec from an earlier release, as a new release.
-fn undo(state: &mut State, project: &Project, service: &Service, to: Option<u64>) -> Outcome {
-    let name = &service.key.service;
-    let spec = match earlier(project, service, to) {
-        Ok((number, spec)) => (number, spec),
-        Err(problem) => return refused(&service.key, problem),
-    };
-    let (number, release) = spec;
-    let mut spec = (**project.spec()).clone();
-    let Some(before) = release.services.get(name) else { return refused(&service.key, "not in that release") };
-    for (volume, defined) in volumes_used(before, &release.volumes) {
-        spec.volumes.insert(volume, defined);
-    }
-    spec.networks.extend(before.networks.iter().cloned());
-    spec.services.insert(name.clone(), before.clone());
-    let origin = Origin::Undone { service: name.clone(), to: number };
-    release::admit_and_put(state, Some(project), NewRelease { spec, origin, notices: Vec::new() })
-}
-
-/// The release to go back to, with its spec.
-fn earlier<'a>(
-    project: &'a Project,
-    service: &Service,
-    to: Option<u64>,
-) -> Result<(u64, &'a proto_model::spec::ProjectSpec), String> {
-    let name: &ServiceName = &service.key.service;
-    let kept = || {
-        let numbers: Vec<String> = project.releases.iter().map(|r| r.number.to_string()).collect();
-        numbers.join(", ")
-    };
-    let found = match to {
-        Some(number) => project.releases.iter().find(|r| r.number == number),
-        None => project.releases.iter().rev().find(|r| r.spec.services.get(name).is_some_and(|s| *s != *service.spec)),
-    };
-    match (found, to) {
-        (Some(release), _) if release.spec.services.contains_key(name) => Ok((release.number, &release.spec)),
-        (Some(_), Some(number)) => Err(format!("release {number} has no service `{name}`")),
-        (_, Some(number)) => Err(format!("release {number} is not kept; there are {}", kept())),
-        _ => Err("no kept release has a different spec for it; `ctl rollout history` lists them".to_owned()),
-    }
 }

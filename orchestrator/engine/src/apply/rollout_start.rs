@@ -4,8 +4,9 @@ use proto_model::id::ServiceKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::{Earlier, Rollout, RolloutState, Service};
+use crate::model::{Earlier, Rollout, RolloutState, Service, Task};
 use crate::state::State;
+use crate::state::versions::UNDO_TO_SERVED;
 
 /// The service's rollout after an apply; `None` if a service being removed returns and has no outdated tasks.
 /// `replaces`: containers are replaced.
@@ -83,7 +84,16 @@ pub(super) fn note_superseded(state: &mut State, present: &Service) {
             RolloutState::Running | RolloutState::Done => "superseded".to_owned(),
         };
         note_outcome(state, &present.key, rollout.release, &word);
+    } else if present.rollout.is_none() && state.version >= UNDO_TO_SERVED && has_only_failed(state, present) {
+        let release = state.project(&present.key.project).map_or(0, |project| project.release);
+        note_outcome(state, &present.key, release, "failed");
     }
+}
+
+/// Whether a service's first version has failed without ever working. It has no rollout that would say so.
+fn has_only_failed(state: &State, service: &Service) -> bool {
+    let has_failed = |task: &Arc<Task>| task.status.failures_in_a_row > 0 && !task.was_ready;
+    state.tasks_of(&service.key).next().is_some() && state.tasks_of(&service.key).all(has_failed)
 }
 
 pub(super) fn note_outcome(state: &mut State, key: &ServiceKey, release: u64, word: &str) {

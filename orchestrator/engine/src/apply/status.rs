@@ -42,6 +42,7 @@ pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskSt
         task.was_ready |= status.is_ready();
         task.status = status;
         update_timestamps(state, &mut task, &known.status);
+        super::alerts::count_failure(state, &known, &task);
         task.modified = state.revision;
         state.tasks.insert(*id, Arc::new(task));
     }
@@ -68,7 +69,8 @@ fn update_timestamps(state: &State, task: &mut Task, before: &TaskStatus) {
         (true, Some(since)) if goes_on && before.is_ready() => Some(since),
         (true, _) => Some(state.clock),
     };
-    if (before.incarnation, before.phase) != (status.incarnation, status.phase) {
+    let stage = |status: &TaskStatus| (status.incarnation, status.phase, status.has_lost_process());
+    if stage(before) != stage(status) {
         task.phase_since = state.clock;
     }
     // Failures reported while a node is marked down are blamed on the outage, not on the task.
@@ -109,7 +111,9 @@ fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
     let before = &task.status;
     let moved = (before.incarnation, before.phase) != (status.incarnation, status.phase);
     let subject = format!("{}.{}", task.service, task.slot);
-    if before.warnings != status.warnings && !status.warnings.is_empty() {
+    if let Some(kills) = status.child_kills().filter(|kills| before.child_kills() != Some(kills)) {
+        state.record(subject.clone(), "task-out-of-memory", kills.clone());
+    } else if before.warnings != status.warnings && !status.warnings.is_empty() {
         state.record(subject.clone(), "task-warned", proto_model::cause::attributed(&status.warnings.join("; ")));
     }
     if moved {

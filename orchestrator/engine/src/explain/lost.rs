@@ -8,6 +8,29 @@ use crate::model::{Node, Service, Task};
 use crate::state::State;
 use crate::words::span;
 
+/// Whether a task is shown as lost: nothing can be expected of it until its node, or its node's engine, is back.
+pub(super) fn is_lost(state: &State, task: &Task) -> bool {
+    let is_engine_down = state.node(task.node).is_some_and(|node| node.engine_down_since.is_some());
+    state.is_task_lost(task) || task.fenced_off || is_engine_down && task.status.has_lost_process()
+}
+
+pub(super) fn start_docker(host: &str) -> String {
+    format!("run `sudo systemctl restart docker` on {host}")
+}
+
+/// The `next` line for a lost task whose node is up; `None` for any other.
+pub(super) fn without_engine(state: &State, service: &Service, task: &Task) -> Option<String> {
+    let node = state.node(task.node).filter(|node| node.is_up() && node.engine_down_since.is_some())?;
+    let what = match held(state, service, task) {
+        _ if !task.is_wanted() => "its container is removed when Docker is back".to_owned(),
+        _ if state.is_bound(service, task) => "it waits for Docker, because its data is on that node".to_owned(),
+        _ if !state.is_stranded(task) => "it waits for Docker".to_owned(),
+        Some(held) => held,
+        None => "it is replaced on another node as soon as one can hold it".to_owned(),
+    };
+    Some(format!("{what}; {}", start_docker(&node.info.hostname)))
+}
+
 /// The reason beside a task on a lost node.
 pub(super) fn reason(state: &State, task: &Task) -> String {
     let host = state.node_name(task.node);
@@ -17,6 +40,10 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
         }
         Some(_) => return format!("{host} has not reported since the restore; see `ctl cluster adopt`"),
         None => {}
+    }
+    let is_engine_down = state.node(task.node).is_some_and(|node| node.is_up() && node.engine_down_since.is_some());
+    if is_engine_down || state.is_node_up(task.node) && !task.fenced_off {
+        return format!("its container does not run, and the Docker Engine of {host} does not answer");
     }
     let rest = match state.service(&task.service) {
         _ if task.fenced_off => "; it was killed when its lease expired".to_owned(),
@@ -38,6 +65,7 @@ pub(super) fn until_adopted(state: &State, node: NodeId) -> Option<String> {
 /// What the replacement of a lost task waits for, if anything.
 pub(super) fn held(state: &State, service: &Service, task: &Task) -> Option<String> {
     Some(match failover::hold(state, service, task, state.clock()).filter(|_| !service.is_global())? {
+        Hold::Return if state.is_node_up(task.node) => "it waits for Docker (`on_lost: wait`)".to_owned(),
         Hold::Return => {
             format!("it waits for its node (`on_lost: wait`); {}", removal_hint(&state.node_name(task.node)))
         }

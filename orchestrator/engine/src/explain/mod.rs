@@ -18,11 +18,13 @@ use super::slot_set::SlotSet;
 use super::state::State;
 use super::words::{describe_exit, span};
 
+pub mod alerts;
 mod data;
 pub mod drain;
 mod global;
 mod lost;
 pub mod node;
+mod ports;
 pub mod project;
 pub mod reach;
 pub mod rollout;
@@ -69,8 +71,11 @@ fn removal_hint(host: &str) -> String {
 /// A task's status and reason.
 pub fn task(state: &State, task: &Task) -> Summary<TaskState> {
     let status = &task.status;
-    if !state.is_node_up(task.node) || task.fenced_off {
+    if lost::is_lost(state, task) {
         return Summary::new(TaskState::Lost, lost::reason(state, task));
+    }
+    if status.has_lost_process() {
+        return Summary::new(TaskState::Stopping, status.message.clone());
     }
     if status.cause() == Cause::StillRegistered {
         return Summary::new(TaskState::Stopping, status.message.clone());
@@ -103,7 +108,15 @@ pub fn task(state: &State, task: &Task) -> Summary<TaskState> {
 /// What to say beside a task that looks well, about its node or its data.
 fn warning(state: &State, task: &Task) -> Option<String> {
     let node = state.node(task.node).filter(|node| node.is_up())?;
-    lost::warning(node).or_else(|| data::warning(state, task))
+    let of_task = || ports::closed(node, task).or_else(|| misplaced(state, node, task));
+    lost::warning(node).or_else(|| data::warning(state, task)).or_else(of_task)
+}
+
+/// A task stays where it is when the labels of its node change.
+fn misplaced(state: &State, node: &Node, task: &Task) -> Option<String> {
+    let service = state.service(&task.service).filter(|s| s.spec_hash == task.spec_hash && !s.is_one_off())?;
+    let refusal = placement::filter::check_eligible(&service.spec, node).err()?;
+    Some(format!("it would not be placed on {} now: {refusal}", node.info.hostname))
 }
 
 fn pending_reason(state: &State, task: &Task) -> String {
@@ -165,8 +178,7 @@ pub fn counts(state: &State, service: &Service) -> Counts {
     let mut counts = Counts::default();
     let set = SlotSet::of(state, service);
     for task in state.tasks_of(&service.key) {
-        let is_on_live_node = state.node(task.node).is_some_and(|n| n.is_up());
-        if !is_on_live_node || !task.is_wanted() {
+        if state.is_task_lost(task) || !task.is_wanted() {
             continue;
         }
         let is_current = task.spec_hash == service.spec_hash && (!set.is_global() || set.includes_task(task));

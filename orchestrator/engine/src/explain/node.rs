@@ -46,7 +46,11 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
         Some(0) => Summary::new(NodeState::Drained, ""),
         Some(left) => Summary::new(NodeState::Draining, format!("tasks left: {left}")),
         None if conditions.network_problem.is_empty() => {
-            Summary::new(NodeState::Ready, &conditions.certificate_problem)
+            let warnings = [&conditions.certificate_problem, &conditions.disk_warning];
+            Summary::new(
+                NodeState::Ready,
+                warnings.into_iter().find(|text| !text.is_empty()).cloned().unwrap_or_default(),
+            )
         }
         None => Summary::new(NodeState::Ready, &conditions.network_problem),
     }
@@ -80,14 +84,21 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
             format!("its agent is connected and its Docker Engine answers; {}", load(state, node)),
             NOTHING_TO_DO.to_owned(),
         ),
+        (Reachability::Up, problem) if node.conditions.dataplane_failed => {
+            (problem.to_owned(), "it gets no new tasks until that is repaired; `ctl doctor` checks the host".to_owned())
+        }
         (Reachability::Up, problem) => (
             format!("its Docker Engine cannot be used: {problem}"),
-            format!("its agent keeps retrying; nothing is started or stopped on {host} until it answers"),
+            format!(
+                "containers that run stay; the others are replaced on other nodes, unless their data is here; {}",
+                super::lost::start_docker(host)
+            ),
         ),
     };
     let mut detail = running(state, &tasks);
     detail.extend(conditions(node));
-    detail.extend(Some(node.conditions.certificate_problem.clone()).filter(|p| !p.is_empty()));
+    let warnings = [&node.conditions.certificate_problem, &node.conditions.disk_warning];
+    detail.extend(warnings.into_iter().filter(|text| !text.is_empty()).cloned());
     detail.extend(node.conditions.gateway_problem.lines().map(|problem| format!("gateway: {problem}")));
     detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));

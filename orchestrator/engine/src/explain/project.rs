@@ -110,7 +110,7 @@ fn origin(project: &Project) -> &'static str {
         Some(Origin::Scaled { .. }) => "scaled",
         Some(Origin::Adopted) => "adopted from its nodes",
         Some(Origin::ServiceDeleted { .. }) => "a service deleted",
-        Some(Origin::Undone { .. }) => "undone",
+        Some(Origin::Undone { .. } | Origin::ProjectUndone { .. }) => "undone",
         Some(Origin::RolledBack { .. }) => "rolled back",
         _ => "applied",
     }

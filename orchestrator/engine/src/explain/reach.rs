@@ -83,7 +83,8 @@ fn link(state: &State, caller: &Service, callee: &Service) -> Result<String, Obs
 
 fn runs(state: &State, caller: &Service, callee: &Service) -> Result<(), Obstacle> {
     let nodes = |service: &Service| -> BTreeSet<NodeId> {
-        let running = state.tasks_of(&service.key).filter(|task| task.status.phase == Phase::Running);
+        let running =
+            state.tasks_of(&service.key).filter(|t| t.status.phase == Phase::Running && !t.status.has_lost_process());
         running.map(|task| task.node).filter(|id| state.node(*id).is_some_and(|node| node.is_up())).collect()
     };
     let (here, there) = (nodes(caller), nodes(callee));

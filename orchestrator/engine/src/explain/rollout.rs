@@ -5,9 +5,10 @@
 use proto_model::id::Slot;
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
+use std::sync::Arc;
 
 use super::{Explanation, Summary, counts, span};
-use crate::model::{Rollout, RolloutState, Service, Task};
+use crate::model::{Back, Rollout, RolloutState, Service, Task};
 use crate::reconcile::{SlotProgress, progress};
 use crate::slot_set::SlotSet;
 use crate::state::State;
@@ -33,11 +34,13 @@ pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option
     }
 }
 
-/// Whether a rollout that has ended no longer explains the service, because a task now waits for its node or its data.
+/// Whether a rollout that stands still no longer explains the service, because a task now waits for its node or its data.
 fn is_superseded(state: &State, service: &Service, rollout: &Rollout) -> bool {
-    let is_held = |task: &Task| !state.is_node_up(task.node) || super::data::next(state, task).is_some();
+    let is_held = |task: &Task| super::lost::is_lost(state, task) || super::data::next(state, task).is_some();
+    let is_replaced = |task: &Task| state.tasks_in(&task.service, task.slot).any(|t| t.is_wanted() && !is_held(t));
     let has_ended = matches!(rollout.state, RolloutState::Failed { .. } | RolloutState::Done);
-    has_ended && state.tasks_of(&service.key).any(|task| task.is_wanted() && is_held(task))
+    let is_down = !rollout.is_running() && counts(state, service).ready == 0;
+    (has_ended || is_down) && state.tasks_of(&service.key).any(|t| t.is_wanted() && is_held(t) && !is_replaced(t))
 }
 
 /// `1 of 4 slots done`.
@@ -72,7 +75,7 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
     let cause = match (&rollout.state, &rollout.back) {
         (RolloutState::Paused { cause }, _) => format!("the rollout of release {} is paused: {cause}", rollout.release),
         (RolloutState::Failed { cause }, _) => format!("the rollout of release {} failed: {cause}", rollout.release),
-        (_, Some(back)) => format!("release {} was taken back to {}, {began}: {}", back.of, back.to, back.cause),
+        (_, Some(back)) => format!("release {} was rolled back to {}, {began}: {}", back.of, back.to, back.cause),
         (_, None) => format!("release {} began to replace its containers {began}; {}", rollout.release, summary.reason),
     };
     let next = next(state, service, rollout);
@@ -129,7 +132,9 @@ pub fn failures(service: &Service, rollout: &Rollout) -> Vec<String> {
         lines.push(format!("{}.{slot} failed: {}", service.key.service, failure.cause));
         lines.extend(failure.log.iter().map(|line| format!("log | {line}")));
     }
-    if let Some(back) = rollout.back.as_ref().filter(|_| rollout.failed.is_empty()) {
+    // The whole release is rolled back when one of its services fails, and the log is that one's.
+    let is_own = |back: &&Arc<Back>| back.cause.starts_with(&format!("{}.", service.key.service));
+    if let Some(back) = rollout.back.as_ref().filter(|back| rollout.failed.is_empty() && is_own(back)) {
         lines.extend(back.log.iter().map(|line| format!("log | {line}")));
     }
     lines

@@ -94,9 +94,16 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     found
         .or_else(|| of_image(state, key).filter(|_| route.port == 0 && route.port_from_image))
         .or_else(|| all.conflict(key, route))
+        .or_else(|| of_port(state, key, route))
         .or_else(|| of_nodes(state, key, route))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
         .unwrap_or_else(|| verdict("ready", "", "nothing; it is in the desired state"))
+}
+
+fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
+    let closed = super::ports::closed_in(state, key, Some(crate::gateway::port(state, key, route)));
+    let word = if closed.len() < ready_tasks(state, key) { "degraded" } else { "unavailable" };
+    Some(verdict(word, closed.first()?, super::ports::REMEDY))
 }
 
 fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {

@@ -9,6 +9,7 @@ use proto_model::revision::Wall;
 use proto_model::spec::{DependencyCondition, RestartPolicy};
 use proto_model::states::{ServiceState, TaskState};
 use proto_model::task_state::{Phase, TaskStatus};
+use std::sync::Arc;
 
 use super::global;
 use super::unplaced::{self, NoNode};
@@ -16,7 +17,7 @@ use super::{
     Explanation, NOTHING_TO_DO, Summary, counts, describe_unmet_dependencies, port_problem,
     service as summarize_service, span,
 };
-use crate::model::{Event, Service, Task};
+use crate::model::{Event, Rollout, Service, Task};
 use crate::placement::{self, FreeCapacity};
 use crate::slot_set::SlotSet;
 use crate::state::State;
@@ -40,7 +41,9 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
 
 /// The hostname and error of a node of these tasks whose Docker is unusable, which makes their statuses stale.
 fn unusable_engine<'a>(state: &'a State, service: &Service, slot: Option<Slot>) -> Option<(&'a str, &'a str)> {
+    let slot = slot.or_else(|| first_troubled(state, service));
     let tasks = state.tasks_of(&service.key).filter(|t| slot.is_none_or(|slot| t.slot == slot));
+    let tasks = tasks.filter(|task| !super::lost::is_lost(state, task));
     let mut nodes = tasks.filter_map(|t| state.node(t.node)).filter(|n| n.is_up());
     let node = nodes.find(|n| !n.conditions.engine_problem.is_empty())?;
     Some((&node.info.hostname, &node.conditions.engine_problem))
@@ -50,12 +53,19 @@ fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall
     if service.is_stopped() {
         return super::stopped::why(state, service);
     }
-    if let Some(told) =
-        super::rollout::why(state, service, wall).filter(|_| slot.is_none() && SlotSet::of(state, service).has_any())
-    {
+    let troubled = first_troubled(state, service);
+    let is_about_all = slot.is_none() && SlotSet::of(state, service).has_any();
+    let rollout = service.rollout.as_ref().filter(|_| is_about_all);
+    // A finished rollback explains a service only while nothing else has happened to it.
+    let is_present = |rollout: &&Rollout| {
+        let has_failed_since = |task: &Arc<Task>| task.setback.as_ref().is_some_and(|s| s.revision > rollout.since);
+        let is_well = || troubled.is_none() && summarize_service(state, service).reason.is_empty();
+        !rollout.is_done() || is_well() && !state.tasks_of(&service.key).any(has_failed_since)
+    };
+    if let Some(told) = rollout.filter(is_present).and_then(|_| super::rollout::why(state, service, wall)) {
         return told;
     }
-    let Some(first) = slot.or_else(|| first_troubled(state, service)) else {
+    let Some(first) = slot.or(troubled) else {
         return of_service(state, service, wall);
     };
     let alike = if slot.is_some() { vec![first] } else { empty_slots(state, service) };
@@ -124,7 +134,13 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
         let next = format!("its agent tries port {port} again and publishes it as soon as it is free");
         return Explanation { now, cause: problem.problem.clone(), next, detail: Vec::new() };
     }
-    let restarted = state.tasks_of(&service.key).filter(|t| has_earlier_run(state, t));
+    if let Some(cause) = super::ports::closed_in(state, &service.key, None).into_iter().next() {
+        return Explanation { now, cause, next: super::ports::REMEDY.to_owned(), detail: Vec::new() };
+    }
+    if let Some(next) = state.tasks_of(&service.key).find_map(|task| of_misplaced(state, task)) {
+        return Explanation { now, cause: summary.reason, next, detail: Vec::new() };
+    }
+    let restarted = state.tasks_of(&service.key).filter(|t| has_earlier_run(state, t) && summary.reason.is_empty());
     let Some(last) = restarted.max_by_key(|t| t.status.started_at) else {
         let started = "all its tasks started and none has ended".to_owned();
         let cause = if summary.reason.is_empty() { started } else { summary.reason };
@@ -225,7 +241,12 @@ pub fn last_exit<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
 fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState>, wall: Wall) -> String {
     let TaskStatus { phase, retry_at, failures_in_a_row, .. } = &of.status;
     match (summary.state, retry_at) {
-        (TaskState::Ready, _) => NOTHING_TO_DO.to_owned(),
+        (TaskState::Ready, _) if state.node(of.node).is_some_and(|node| super::ports::closed(node, of).is_some()) => {
+            super::ports::REMEDY.to_owned()
+        }
+        (TaskState::Ready, _) => of_misplaced(state, of).unwrap_or_else(|| NOTHING_TO_DO.to_owned()),
+        (TaskState::Lost, _) if let Some(next) = super::lost::without_engine(state, service, of) => next,
+        (TaskState::Stopping, _) if of.status.has_lost_process() => "its agent is asking Docker".to_owned(),
         (TaskState::Complete, _) => "nothing; it has completed".to_owned(),
         (TaskState::BackingOff | TaskState::Failed, _) if let Some(next) = super::data::next(state, of) => next,
         (TaskState::BackingOff, Some(at)) => {
@@ -260,6 +281,13 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
         }
         _ => "its agent is working on it".to_owned(),
     }
+}
+
+/// The `next` line for a ready task whose node no longer meets its constraints.
+fn of_misplaced(state: &State, of: &Task) -> Option<String> {
+    let node = state.node(of.node).filter(|node| node.is_up() && of.is_wanted() && of.status.is_ready())?;
+    super::misplaced(state, node, of)?;
+    Some(format!("it stays there until its next update, or until `ctl restart {}`", of.service))
 }
 
 /// The `next` line for an unhealthy task. One that was never ready may just be slow to start.

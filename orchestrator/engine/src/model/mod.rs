@@ -1,5 +1,6 @@
 //! The object types in State. Plain data: `apply` changes them and `explain` describes them.
 
+pub mod alert;
 mod artifact;
 pub mod audit;
 pub mod blob;
@@ -22,6 +23,7 @@ pub mod task;
 pub mod usage;
 pub mod volume;
 
+pub use alert::{Alert, AlertChange, AlertChannel, AlertStep, Alerts, Notification, TrackedAlert};
 pub use artifact::{Artifact, ArtifactChange, ArtifactKey};
 pub use audit::{Asker, AuditNote, AuditOutcome, AuditRecord};
 pub(crate) use blob::as_bytes;

@@ -49,6 +49,9 @@ pub struct Node {
     /// When the leases of its fenced tasks were last renewed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub leases_renewed: Time,
+    /// Since when its Docker Engine cannot be used. Since State version 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub engine_down_since: Option<Time>,
 }
 
 /// Whether the replacement of a lost node's tasks is held back, because most nodes fell silent with it.

@@ -39,6 +39,9 @@ pub struct Release {
     /// The result of each finished rollout: a `Rollout::word` or `superseded`, optionally followed by `: cause`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outcomes: BTreeMap<ServiceName, String>,
+    /// A rollback made it, and the same file has been applied since. That ends its alert. Since State version 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub accepted: bool,
 }
 
 /// The operation that created a release.
@@ -65,6 +68,10 @@ pub enum Origin {
     Undone {
         service: ServiceName,
         /// The release that was restored.
+        to: u64,
+    },
+    /// An operator restored all services from an earlier release. Since version 11.
+    ProjectUndone {
         to: u64,
     },
     /// A failed release was rolled back automatically.

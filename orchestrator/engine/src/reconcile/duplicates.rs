@@ -13,6 +13,7 @@ use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 
 pub(super) fn settle(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
+    stop_stranded(draft, service, tasks);
     if tasks.current.len() < 2 || tasks.current.iter().any(|t| draft.liveness_changed.contains(&t.node)) {
         return;
     }
@@ -21,7 +22,7 @@ pub(super) fn settle(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks
     let is_unsure = |task: &Task| state.node(task.node).is_none_or(|n| !n.conditions.engine_problem.is_empty());
     let on_probation =
         |task: &Task| state.node(task.node).and_then(|n| n.returned).is_some_and(|at| now.since_ms(at) < PROBATION_MS);
-    let newest_wins = moves::stops_first(service) || tasks.current.iter().any(|t| t.written().is_some());
+    let newest_wins = must_run_alone(service, tasks);
     let serving = tasks.current.iter().copied().filter(|t| t.is_satisfied());
     let rank =
         |t: &&Task| (!t.is_complete(), leaves(t), is_unsure(t), if newest_wins { u64::MAX - t.id.0 } else { t.id.0 });
@@ -45,5 +46,20 @@ pub(super) fn settle(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks
         requires.extend([keeper, other].map(|task| Requires::Task(task.id, task.modified)));
         let drain_ms = if other.status.is_ready() { service.spec.drain_ms } else { 0 };
         draft.change(Change::StopTask { task: other.id, drain_ms }, requires, reason);
+    }
+}
+
+fn must_run_alone(service: &Service, tasks: &SlotTasks<'_>) -> bool {
+    moves::stops_first(service) || tasks.current.iter().any(|t| t.written().is_some())
+}
+
+/// Its agent still listens, and would start it beside its successor when Docker is back.
+fn stop_stranded(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
+    let Some(successor) = tasks.current.last().filter(|_| must_run_alone(service, tasks)) else { return };
+    let state = draft.state;
+    for stranded in tasks.lost.iter().filter(|task| task.id < successor.id && state.is_stranded(task)) {
+        let requires = [successor, stranded].map(|task| Requires::Task(task.id, task.modified)).into();
+        let reason = Reason::EngineDown { node: stranded.node };
+        draft.change(Change::StopTask { task: stranded.id, drain_ms: 0 }, requires, reason);
     }
 }

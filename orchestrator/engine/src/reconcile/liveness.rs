@@ -92,7 +92,8 @@ pub(super) fn deadlines(state: &State, leases: &Leases, now: Time) -> impl Itera
     let of_nodes = state
         .nodes()
         .flat_map(|n| [leases.expires_at(n.info.id), brake_end(n), n.returned.map(|at| at.after_ms(PROBATION_MS))]);
-    let lost = state.nodes().filter(|n| !n.is_up()).flat_map(|n| state.tasks_on(n.info.id));
+    let lost =
+        state.nodes().filter(|n| !n.is_up() || n.engine_down_since.is_some()).flat_map(|n| state.tasks_on(n.info.id));
     let of_tasks = lost.map(move |task| match failover::hold(state, state.service(&task.service)?, task, now)? {
         Hold::Until(at) => Some(at),
         Hold::Return | Hold::Brake | Hold::Fence => None,

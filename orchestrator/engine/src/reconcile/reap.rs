@@ -24,7 +24,8 @@ pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
 
 fn expiries(work: &Worklist) -> impl Iterator<Item = (&BlobDigest, Time)> {
     let stored = work.state.all_settings().flat_map(|(_, settings)| settings.blobs());
-    let outside_specs: BTreeSet<&BlobDigest> = work.state.gateway().blobs().chain(stored).collect();
+    let outside_specs: BTreeSet<&BlobDigest> =
+        work.state.gateway().blobs().chain(stored).chain(work.state.alerts().blobs()).collect();
     let unreferenced = work
         .state
         .blobs()

@@ -81,7 +81,10 @@ fn replace_lost(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: S
         return;
     }
     if failover::hold(draft.state, service, lost, draft.now).is_none() {
-        create(draft, service, set, slot, Some(lost.node), Reason::NodeLost { node: lost.node });
+        let node = lost.node;
+        let reason =
+            if draft.state.is_stranded(lost) { Reason::EngineDown { node } } else { Reason::NodeLost { node } };
+        create(draft, service, set, slot, Some(node), reason);
     }
 }
 

@@ -396,7 +396,8 @@ fn can_prepare(state: &State, node: NodeId) -> bool {
 /// Reports the slot as unschedulable and starts its deadline, unless a node is down and may come back.
 fn hold(draft: &mut Draft<'_>, service: &Service, slot: Slot, why: Unplaceable, budget: &RolloutBudget) {
     draft.cannot_place(service, slot, why);
-    let all_nodes_up = draft.liveness_changed.is_empty() && draft.state.nodes().all(|n| n.is_up());
+    let all_nodes_up =
+        draft.liveness_changed.is_empty() && draft.state.nodes().all(|n| n.is_up() && n.engine_down_since.is_none());
     let counts = service.rollout.as_ref().is_some_and(|r| r.is_running() && !r.unplaced.contains_key(&slot));
     if counts && all_nodes_up && !budget.is_paused {
         let change = Change::HoldSlot { service: service.key.clone(), slot };

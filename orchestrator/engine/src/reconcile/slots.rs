@@ -2,7 +2,6 @@
 
 use proto_model::id::Slot;
 use proto_model::revision::Time;
-use proto_model::spec::{DependencyCondition, RestartPolicy};
 use proto_model::task_state::Phase;
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use crate::state::State;
 pub(super) struct SlotTasks<'a> {
     /// Up-to-date tasks on nodes that are up.
     pub(super) current: Vec<&'a Task>,
-    /// Up-to-date tasks on lost nodes.
+    /// Up-to-date tasks on lost nodes, and stranded ones.
     pub(super) lost: Vec<&'a Task>,
     /// Tasks with an older spec.
     pub(super) outdated: Vec<&'a Task>,
@@ -45,23 +44,14 @@ pub(super) fn slots<'a>(state: &'a State, service: &'a Service, set: &SlotSet) -
             slot.lost.push(task);
         }
     }
-    let is_job = is_job(state, service);
+    let is_job = state.is_job(service);
     slots.values_mut().for_each(|tasks| tasks.is_job = is_job);
     slots
 }
 
-/// Is there a service that waits for this one to complete?
-fn is_job(state: &State, service: &Service) -> bool {
-    let waits = |s: &Service| {
-        s.spec.depends_on.get(&service.key.service).is_some_and(|d| d.condition == DependencyCondition::Completed)
-    };
-    matches!(service.spec.restart, RestartPolicy::No | RestartPolicy::OnFailure { .. })
-        && state.services_of(&service.key.project).any(|s| !s.removing && waits(s))
-}
-
-/// Whether the task's node is up.
+/// Whether the task's node is up, and the task is not stranded there.
 pub(super) fn is_on_live_node(state: &State, task: &Task) -> bool {
-    state.node(task.node).is_some_and(|n| n.is_up())
+    !state.is_task_lost(task)
 }
 
 /// Whether the task is complete, or ready on a node that is up.

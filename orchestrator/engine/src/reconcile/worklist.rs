@@ -81,6 +81,7 @@ fn is_settled(state: &State, service: &Service) -> bool {
 
 fn keeps_tasks(node: Option<&Arc<Node>>) -> bool {
     node.is_some_and(|node| {
-        node.is_up() && !node.draining && !node.is_shutting_down() && node.conditions.disk_problem.is_empty()
+        let works = node.engine_down_since.is_none() && node.conditions.disk_problem.is_empty();
+        node.is_up() && !node.draining && !node.is_shutting_down() && works
     })
 }

@@ -10,7 +10,7 @@ use super::State;
 
 impl State {
     /// Raise it whenever `hash` changes, or the encoding of anything that it covers.
-    pub const HASH_SCHEME: u32 = 4;
+    pub const HASH_SCHEME: u32 = 5;
 
     pub fn hash(&self) -> String {
         let services = self.services().map(|s| {
@@ -53,6 +53,7 @@ impl State {
             of_all(self.volume_grants.iter()),
             of_all(self.artifacts.iter()),
             of_all(self.project_settings.iter()),
+            of(&self.alerts),
             of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),
             of_all(self.tokens()),

@@ -14,6 +14,7 @@ pub(crate) mod requests;
 mod sealing;
 mod shipping;
 mod stored;
+mod stranded;
 pub(crate) mod versions;
 mod volumes;
 
@@ -28,7 +29,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::model::gateway::GatewayState;
-use super::model::{Artifact, ArtifactKey, ProjectSettings};
+use super::model::{Alerts, Artifact, ArtifactKey, ProjectSettings};
 use super::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
     Token, Usage, Volume, VolumeGrants, VolumeKey,
@@ -37,8 +38,8 @@ pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 use versions::FIRST_VERSION;
 pub use versions::{
-    FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL, SHIPPING,
-    SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
+    ALERTS, FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS, PRESENT_WALL,
+    SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
 };
 
 /// The whole cluster state at one revision.
@@ -87,6 +88,7 @@ pub struct State {
     pub(crate) artifacts: OrdMap<ArtifactKey, Arc<Artifact>>,
     /// Those of `None` are for all projects.
     pub(crate) project_settings: OrdMap<Option<ProjectName>, Arc<ProjectSettings>>,
+    pub(crate) alerts: Alerts,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -140,6 +142,7 @@ impl State {
             volume_grants: OrdMap::new(),
             artifacts: OrdMap::new(),
             project_settings: OrdMap::new(),
+            alerts: Alerts::default(),
         }
     }
 
@@ -157,6 +160,9 @@ impl State {
     }
     pub fn gateway(&self) -> &Arc<GatewayState> {
         &self.gateway
+    }
+    pub fn alerts(&self) -> &Alerts {
+        &self.alerts
     }
     pub fn settings(&self) -> ClusterSettings {
         self.settings

@@ -13,7 +13,7 @@ use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
 use crate::model::gateway::GatewayState;
-use crate::model::{Artifact, ArtifactKey, ProjectSettings};
+use crate::model::{Alerts, Artifact, ArtifactKey, ProjectSettings};
 use crate::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
     Token, Usage, Volume, VolumeGrants, VolumeKey, is_default,
@@ -76,6 +76,8 @@ pub(super) struct StoredState {
     artifacts: OrdMap<ArtifactKey, Arc<Artifact>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     project_settings: OrdMap<Option<ProjectName>, Arc<ProjectSettings>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    alerts: Alerts,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -120,6 +122,7 @@ impl From<State> for StoredState {
             volume_grants: s.volume_grants,
             artifacts: s.artifacts,
             project_settings: s.project_settings,
+            alerts: s.alerts,
         }
     }
 }
@@ -177,6 +180,7 @@ impl From<StoredState> for State {
             volume_grants: s.volume_grants,
             artifacts: s.artifacts,
             project_settings: s.project_settings,
+            alerts: s.alerts,
             by_service,
             by_node,
             by_address,

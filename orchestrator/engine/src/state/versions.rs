@@ -48,3 +48,13 @@ pub const INVENTORIES: u32 = 11;
 pub const SHIPPING: u32 = 11;
 /// Nodes report that their host shuts down.
 pub const SHUTDOWNS: u32 = 11;
+/// Tasks that do not run while their node's Docker Engine is down are replaced.
+pub(crate) const ENGINE_LOSS: u32 = 11;
+/// An undo skips releases that never served, and can be for a whole project.
+pub(crate) const UNDO_TO_SERVED: u32 = 11;
+/// A new constraint that a running task breaks starts an update.
+pub(crate) const CONSTRAINTS_MOVE: u32 = 11;
+/// An adoption drops routes for hosts that another service serves.
+pub(crate) const ROUTE_CLASHES: u32 = 11;
+/// Alerts, the conditions that they need from nodes, and the nodes' health URL.
+pub const ALERTS: u32 = 11;

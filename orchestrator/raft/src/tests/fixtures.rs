@@ -186,7 +186,11 @@ fn fixtures() -> Vec<Fixture> {
     assert!(without_node.was_node_removed(proto::id::NodeId(1)), "the fixture has what it is for");
     let mut with_inventory = labelled.clone();
     say(&mut with_inventory, orchestrator_engine::Command::RaiseVersion { to: 11 });
-    for (name, command) in super::sample_data::commands().into_iter().chain(super::sample_shipping::commands()) {
+    for (name, command) in super::sample_data::commands()
+        .into_iter()
+        .chain(super::sample_shipping::commands())
+        .chain(super::sample_alerts::commands())
+    {
         let stamped = Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command };
         let outcome = apply(&mut with_inventory, &stamped);
         assert!(!matches!(outcome, orchestrator_engine::Outcome::Rejected(_)), "{name}: {outcome:?}");
@@ -240,6 +244,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(super::sample_hosts::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(super::sample_data::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(super::sample_shipping::commands().into_iter().map(|(name, c)| command(name, c)));
+    all.extend(super::sample_alerts::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::images().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));
     let (_, scale) = sample::every_command().swap_remove(6);

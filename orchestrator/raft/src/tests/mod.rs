@@ -9,6 +9,7 @@ mod fixtures;
 mod one_server;
 mod refusals;
 mod sample;
+mod sample_alerts;
 mod sample_data;
 mod sample_hosts;
 mod sample_shipping;

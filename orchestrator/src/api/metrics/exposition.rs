@@ -46,11 +46,27 @@ const OF_TASKS: &[Family<v1::TaskStatus>] =
     &[("wherry_task_restarts_total", "Restarts in place.", |s| s.restarts_told().into())];
 const OF_NODES: &[Family<v1::Node>] = &[
     ("wherry_node_up", "1 while its agent answers.", |n| (n.state() != Some(NodeState::Down)).into()),
+    ("wherry_node_engine_up", "0 while its agent answers and its Docker Engine does not.", |n| {
+        let has_problem = n.conditions.as_ref().is_some_and(|c| !c.engine_problem.is_empty() && !c.dataplane_failed);
+        (!has_problem || n.state() == Some(NodeState::Down)).into()
+    }),
     ("wherry_node_cpu_reserved_cores", "Reserved by tasks.", |n| {
         n.reserved.unwrap_or_default().cpu_millis as f64 / 1e3
     }),
     ("wherry_node_memory_reserved_bytes", "Reserved by tasks.", |n| n.reserved.unwrap_or_default().memory_bytes as f64),
 ];
+
+const OF_ALERTS: &[Family<v1::Alert>] = &[("wherry_alert", "1 for each line of `ctl get alerts`.", |_| 1.0)];
+const OF_CHANNELS: &[Family<v1::AlertChannel>] =
+    &[("wherry_alert_channel_up", "0 if the last delivery has failed.", |c| c.last_error.is_empty().into())];
+
+pub(super) fn alerts(alerts: &[v1::Alert], channels: &[v1::AlertChannel]) -> String {
+    let labels = |a: &v1::Alert| {
+        Labels::of("kind", &a.kind).and("subject", &a.subject).and("severity", &a.severity).and("state", &a.state)
+    };
+    render(OF_ALERTS, alerts.iter().map(|alert| (labels(alert), alert)))
+        + &render(OF_CHANNELS, channels.iter().map(|channel| (Labels::of("channel", &channel.name), channel)))
+}
 
 pub(super) fn cluster(snapshot: &v1::Snapshot) -> String {
     let of = |key: &v1::ServiceKey| Labels::of("project", &key.project).and("service", &key.service);

@@ -50,13 +50,11 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
             api.raft.leadership().borrow().leading().is_some(),
             state.revision().0,
         ),
-        "cluster" => exposition::cluster(&snapshot::snapshot(
-            &state,
-            &api.views,
-            Vec::new(),
-            &Default::default(),
-            api.clock.wall(),
-        )?),
+        "cluster" => {
+            let snapshot = snapshot::snapshot(&state, &api.views, Vec::new(), &Default::default(), api.clock.wall())?;
+            let channels = Vec::from_iter(super::alerts::channels(&state, None));
+            exposition::cluster(&snapshot) + &exposition::alerts(&api.alerts(&state, None), &channels)
+        }
         _ => {
             let node = name.strip_prefix("node/").and_then(|id| state.node(id.parse().ok()?));
             let node = node.ok_or_else(|| Status::not_found("there is no such page; /metrics/targets lists them"))?;

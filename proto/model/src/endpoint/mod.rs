@@ -41,7 +41,7 @@ pub struct EndpointTable {
     /// Every node of the cluster, lost ones too, in order of id.
     #[serde(default)]
     pub nodes: Arc<Vec<OverlayNode>>,
-    #[serde(default, skip_serializing_if = "GatewayTable::is_empty")]
+    #[serde(default, skip_serializing_if = "GatewayTable::is_unused")]
     pub gateway: Arc<GatewayTable>,
 }
 

@@ -52,7 +52,8 @@ impl Promise for Checks {
         let assignment = body.accepted.as_ref().and_then(|set| set.tasks.get(task));
         let (Some(assignment), Some(memory)) = (assignment, body.memory.task(*task)) else { return Ok(()) };
         let Effective::Check(check) = effective(&assignment.health, memory.image_check.as_ref()) else { return Ok(()) };
-        if memory.status.incarnation != *incarnation || memory.status.phase != Phase::Running {
+        let runs = memory.status.phase == Phase::Running && !memory.status.has_lost_process();
+        if memory.status.incarnation != *incarnation || !runs {
             return Ok(());
         }
         let age_ms = memory.started.map_or(0, |at| body.now(world.now).since_ms(at));

@@ -33,6 +33,7 @@ mod serving;
 mod settles;
 mod sound;
 mod stopped;
+mod truthful;
 mod untouched;
 mod volumes;
 
@@ -89,6 +90,7 @@ pub fn all() -> Promises {
         Box::new(serving::Serving),
         Box::new(settles::Settles),
         Box::<stopped::Stopped>::default(),
+        Box::new(truthful::Truthful),
         Box::<untouched::Untouched>::default(),
         Box::new(volumes::Volumes),
     ])

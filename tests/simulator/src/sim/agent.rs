@@ -260,7 +260,7 @@ impl World {
             let wait = self.hosts[agent].away_until - self.now;
             let delay = wait + self.rng.range(0, 1_000);
             self.after(delay, Event::EngineFound { agent, process });
-            return;
+            return self.turn(agent);
         }
         self.agents[agent].found = true;
         self.list_now(agent);
@@ -485,6 +485,7 @@ impl World {
         let (now, wall) = self.clocks(agent);
         let body = &mut self.agents[agent];
         body.memory.fold(&set, &body.observed, now, wall);
+        self.watch_processes(agent, &set);
         loop {
             self.name(agent);
             let body = &mut self.agents[agent];
@@ -502,6 +503,17 @@ impl World {
         self.say_statuses(agent);
         self.say_conditions(agent);
         self.sleep(agent, &set);
+    }
+
+    /// While the engine is away, the kernel still shows which processes are gone.
+    fn watch_processes(&mut self, agent: usize, set: &AssignmentSet) {
+        let (host, memory) = (&self.hosts[agent], &mut self.agents[agent].memory);
+        for id in set.tasks.keys().filter(|_| host.away_until > self.now) {
+            let container = memory.task(*id).map(|task| task.status.container_id.clone()).unwrap_or_default();
+            if !host.containers.get(&container).is_some_and(|real| real.is_running()) {
+                memory.note_process(set, *id, &container, false);
+            }
+        }
     }
 
     fn sleep(&mut self, agent: usize, set: &AssignmentSet) {
@@ -568,16 +580,9 @@ impl World {
         };
         NodeConditions {
             engine_problem: body.engine_problem.clone(),
-            forwards: Vec::new(),
             strangers,
             removed_volumes: body.memory.removed_volumes(),
-            network_problem: String::new(),
-            network_repair: String::new(),
-            disk_problem: String::new(),
-            certificate_problem: String::new(),
-            gateway_problem: String::new(),
-            kept_volumes: Vec::new(),
-            shutting_down: false,
+            ..NodeConditions::default()
         }
     }
 

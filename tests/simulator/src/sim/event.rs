@@ -126,7 +126,7 @@ pub enum Up {
     /// Statuses, to be acknowledged.
     Statuses { number: u64, reports: Vec<(TaskId, TaskStatus)> },
     /// What it says of itself.
-    Conditions(NodeConditions),
+    Conditions(Box<NodeConditions>),
 }
 
 /// To an agent.

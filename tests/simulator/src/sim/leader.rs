@@ -459,7 +459,7 @@ impl World {
                 self.propose(Origin::Statuses { agent, link, number }, None, command);
             }
             Up::Conditions(conditions) => {
-                self.propose(Origin::Conditions, None, Command::ReportConditions { node, conditions });
+                self.propose(Origin::Conditions, None, Command::ReportConditions { node, conditions: *conditions });
             }
         }
     }

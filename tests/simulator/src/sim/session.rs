@@ -233,7 +233,7 @@ impl World {
         let ready = body.connection.as_ref().is_some_and(|c| c.welcome);
         if ready && body.told.as_ref() != Some(&conditions) {
             body.told = Some(conditions.clone());
-            self.send_up(agent, Up::Conditions(conditions));
+            self.send_up(agent, Up::Conditions(Box::new(conditions)));
         }
     }
 

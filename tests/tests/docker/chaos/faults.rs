@@ -42,13 +42,17 @@ pub enum Fault {
     MostNodesCut,
     AgentPause,
     EngineRestart,
+    /// Docker stays stopped until the node's tasks count as lost.
+    EngineStop,
+    /// A node hands its tasks over, and then its agent and Docker stop.
+    Shutdown,
     /// Of the node that has the fenced task.
     HostLoss,
 }
 
 use Fault::*;
 
-pub const FAULTS: [Fault; 21] = [
+pub const FAULTS: [Fault; 23] = [
     Kill,
     Pause,
     Partition,
@@ -69,6 +73,8 @@ pub const FAULTS: [Fault; 21] = [
     MostNodesCut,
     AgentPause,
     EngineRestart,
+    EngineStop,
+    Shutdown,
     HostLoss,
 ];
 
@@ -78,11 +84,12 @@ pub const OVERLAPPING: [Fault; 5] = [Kill, Pause, Partition, PacketLoss, AgentKi
 impl Fault {
     /// Whether it gives the cluster cause to start or stop containers.
     pub fn may_touch_containers(self) -> bool {
-        matches!(self, AgentPause | EngineRestart | HostLoss)
+        matches!(self, AgentPause | EngineRestart | EngineStop | Shutdown | HostLoss)
     }
 
     pub fn ends_a_process(self) -> bool {
-        matches!(self, Kill | FullDisk | FailingSync | LyingDisk | ClockJump | OutOfMemory | Replacement | AgentKill)
+        matches!(self, Kill | FullDisk | FailingSync | LyingDisk | ClockJump | OutOfMemory | Replacement)
+            || matches!(self, AgentKill | Shutdown)
     }
 
     /// Raft promises nothing if a disk lies while another server fails. The others leave no server to strike.
@@ -102,6 +109,7 @@ pub enum Remedy {
     StartAgent(usize),
     ResumeAgent(usize),
     StartEngine(usize),
+    Boot(usize),
 }
 
 /// Strikes server or node `at`. A power cut strikes the servers `mortal`.
@@ -130,7 +138,9 @@ pub async fn inject(world: &mut World, fault: Fault, at: usize, mortal: &[usize]
             return Remedy::Start(mortal.to_vec());
         }
         ClockJump => return jump_clock(lab, at).await,
-        AgentKill | MostNodesCut | AgentPause | EngineRestart | HostLoss => return strike_node(world, fault, at).await,
+        AgentKill | MostNodesCut | AgentPause | EngineRestart | EngineStop | Shutdown | HostLoss => {
+            return strike_node(world, fault, at).await;
+        }
         Kill => lab.kill(at),
         FullDisk => {
             lab.disk(at).set_fault(DiskFault::Full);
@@ -163,6 +173,27 @@ async fn strike_node(world: &mut World, fault: Fault, at: usize) -> Remedy {
         EngineRestart => {
             world.nodes[at].engine.stop();
             return Remedy::StartEngine(at);
+        }
+        EngineStop => {
+            world.nodes[at].engine.stop();
+            let id = world.node_id(at);
+            let is_told = |found: &v1::Snapshot| {
+                let is_down = |node: &v1::Node| node.state == "degraded" && node.info.iter().all(|info| info.id == id);
+                let is_web =
+                    |task: &&v1::Task| task.state == "ready" && task.service.iter().all(|key| key.service == "web");
+                found.nodes.iter().any(is_down)
+                    && found.tasks.iter().all(|task| task.node != id || task.state != "ready")
+                    && found.tasks.iter().filter(is_web).count() == 3
+            };
+            world.until("its tasks count as lost, and all replicas run", is_told).await;
+            return Remedy::StartEngine(at);
+        }
+        Shutdown => {
+            kill_process(world.nodes[at].agent(), Signal::USR1).expect("it runs");
+            until("the agent has handed over", || std::future::ready(world.nodes[at].has_agent_ended().then_some(())))
+                .await;
+            world.nodes[at].engine.stop();
+            Remedy::Boot(at)
         }
         AgentPause => {
             kill_process(world.nodes[at].agent(), Signal::STOP).expect("it runs");
@@ -261,5 +292,9 @@ pub async fn heal(world: &mut World, remedy: Remedy) {
         Remedy::StartAgent(at) => world.nodes[at].start_agent(),
         Remedy::ResumeAgent(at) => kill_process(world.nodes[at].agent(), Signal::CONT).expect("it is there"),
         Remedy::StartEngine(at) => world.nodes[at].engine.begin(),
+        Remedy::Boot(at) => {
+            world.nodes[at].engine.begin();
+            world.nodes[at].start_agent();
+        }
     }
 }

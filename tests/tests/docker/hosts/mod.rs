@@ -3,8 +3,12 @@
 //! `make hosts` runs the long forms.
 
 mod addresses;
+mod alerts;
+mod engine_stop;
 mod fence;
+mod floating_address;
 mod over_ssh;
+mod receivers;
 mod service;
 pub mod setup;
 mod shutdown;

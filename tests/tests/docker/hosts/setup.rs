@@ -23,7 +23,10 @@ pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// Hosts `h0`, `h1` and `h2`, set up as the manual says.
 pub fn three_servers(engines: Engines) -> Cluster {
-    let cluster = Cluster::wired(3, engines);
+    start_servers(Cluster::wired(3, engines))
+}
+
+pub fn start_servers(cluster: Cluster) -> Cluster {
     let line = cluster.hosts[0].cluster(&["init", "--servers", "3", "--name", "h0"]).expect(0).out;
     for at in [1, 2] {
         join(&cluster, at, 0, line.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=..."));

@@ -10,10 +10,11 @@ use proto_model::limits::FENCE_LEASE_DEFAULT_MS;
 use proto_model::spec::ProjectSpec;
 
 use super::super::{plan, release};
-use super::{service, take_statuses};
+use super::{routes, service, take_statuses};
 use crate::adoption;
 use crate::model::{FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
 use crate::state::State;
+use crate::state::versions::ROUTE_CLASHES;
 
 /// Task ids that an adoption skips: missing nodes may have them.
 const TASK_GAP: u64 = 1_000_000;
@@ -43,6 +44,13 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     for (key, tasks) in &found {
         service::follow_tasks(state, &before, key, tasks);
         follow_volumes(state, key);
+    }
+    if state.version >= ROUTE_CLASHES {
+        routes::drop_superseded(
+            state,
+            &before,
+            &found.iter().filter(|(_, tasks)| !tasks.is_empty()).map(|(key, _)| key).collect(),
+        );
     }
     adopt_idle_volumes(state, &std::mem::take(&mut recovery.volumes), &listed);
     let changed = State::services_changed(&before, state).flatten().flatten().map(|s| s.key.project.clone());

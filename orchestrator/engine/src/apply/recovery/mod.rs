@@ -5,6 +5,7 @@
 //! changes no service until an admin adopts it.
 
 mod adopt;
+mod routes;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,6 +60,7 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::ChangeLifecycle { .. }
             | Command::Run { .. }
             | Command::SteerRollout { .. }
+            | Command::UndoProject { .. }
             | Command::ChangeVolume { .. }
             | Command::GrantVolume { .. }
     );
@@ -118,6 +120,8 @@ fn replace_servers(state: &mut State, id: ServerId) {
 fn drop_sealed(state: &mut State) {
     state.blobs = only(&state.blobs, |blob| blob.content.key_id().is_none());
     super::project_settings::forget_sealed(state);
+    state.alerts.channels.clear();
+    state.alerts.tracked.clear();
     (state.authority, state.sealing) = (None, Arc::default());
     state.gateway = Arc::new(GatewayState { settings: state.gateway.settings.clone(), ..GatewayState::default() });
     state.identities.clear();

@@ -19,6 +19,7 @@ use crate::networks;
 use crate::routes::Obstacles;
 use crate::slot_set::slot_of;
 use crate::state::State;
+use crate::state::versions::ROUTE_CLASHES;
 
 pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
     let spec = ServiceSpec {
@@ -199,11 +200,12 @@ fn keep_mixed_versions(state: &State, service: &mut Service, tasks: &[&Task]) {
 /// An address or a published port may have passed from one service to another. The nodes know better than a backup, but
 /// not better than a cluster that has resumed.
 fn resolve_clashes(state: &mut State, service: &mut Service) {
+    let is_gone = state.version >= ROUTE_CLASHES && wanted(state, &service.key).is_empty();
     for (key, mut other) in state.services.clone() {
         if key == service.key || !clashes(service, &other) {
             continue;
         }
-        if state.is_paused() {
+        if state.is_paused() && !is_gone {
             give_way(Arc::make_mut(&mut other), service);
             state.services.insert(key, other);
         } else {

@@ -1,0 +1,97 @@
+//! The command line of `ctl alert`.
+
+use std::time::Duration;
+
+use clap::{Args as ClapArgs, Subcommand};
+
+use super::project::SettingsListArgs;
+use crate::name::kind::NameKind;
+use crate::time::parse_duration;
+
+const TYPES: [&str; 9] =
+    ["webhook", "slack", "discord", "ntfy", "telegram", "pagerduty", "alertmanager", "email", "heartbeat"];
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = ALERT_HELP, arg_required_else_help = true)]
+pub struct AlertArgs {
+    #[command(subcommand)]
+    pub command: AlertCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum AlertCommand {
+    /// Add a channel that is told when something needs a person, and when it is over
+    Add(AlertAddArgs),
+    /// List the channels, each with its last error
+    #[command(alias = "ls")]
+    List(SettingsListArgs),
+    /// Send a test message, and wait for the receiver's answer
+    Test(ChannelName),
+    /// Hold back new alerts for a while
+    Silence(SilenceArgs),
+    /// Remove a channel
+    #[command(alias = "rm")]
+    Remove(ChannelName),
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = ADD_HELP)]
+pub struct AlertAddArgs {
+    /// A name for the channel
+    pub name: String,
+    /// Where to send. Without it, or with `-`, it is read from the terminal or from standard input
+    #[arg(value_name = "URL")]
+    pub url: Option<String>,
+    /// The receiver's protocol [default: recognised from the URL, or else webhook]
+    #[arg(long = "type", value_name = "TYPE", value_parser = TYPES)]
+    pub channel_type: Option<String>,
+    /// Tell it only of this project [default: of everything]
+    #[arg(long, short, value_name = "NAME", add = NameKind::Projects)]
+    pub project: Option<String>,
+    /// Replace the channel of this name
+    #[arg(long)]
+    pub replace: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct ChannelName {
+    /// The channel, as `ctl alert list` shows it
+    pub name: String,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct SilenceArgs {
+    /// A host, a project or PROJECT/SERVICE, as `ctl get alerts` shows it
+    #[arg(add = NameKind::Anything, required_unless_present = "all", conflicts_with = "all")]
+    pub subject: Option<String>,
+    /// Everything; needs an admin
+    #[arg(long)]
+    pub all: bool,
+    /// How long
+    #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
+    pub duration: Duration,
+    /// End the silence
+    #[arg(long, conflicts_with = "duration")]
+    pub end: bool,
+}
+
+const ALERT_HELP: &str = "\
+EXAMPLES
+  ctl alert add team https://hooks.slack.com/services/T0/B0/XXXX
+  ctl alert test team
+  ctl alert silence beta --for 2h
+  ctl get alerts                     what is wrong now";
+
+const ADD_HELP: &str = "\
+URLS
+  slack         https://hooks.slack.com/services/...
+  discord       https://discord.com/api/webhooks/...
+  ntfy          https://ntfy.sh/TOPIC
+  telegram      https://api.telegram.org/botTOKEN/sendMessage?chat_id=ID
+  pagerduty     https://events.pagerduty.com/v2/enqueue?routing_key=KEY
+  alertmanager  http://HOST:9093/api/v2/alerts
+  email         smtps://USER:PASSWORD@HOST?from=ADDRESS&to=ADDRESS
+  heartbeat     https://hc-ping.com/UUID, called each minute by the leader
+  webhook       any other; it gets the body of Alertmanager's webhooks
+
+A URL is a secret. Leave it out to keep it from the shell's history and from ps.";

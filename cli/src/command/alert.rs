@@ -1,0 +1,125 @@
+//! `ctl alert`: channels and silences.
+
+use proto::limits::CHANNEL_URL_MAX_BYTES;
+use proto::v1;
+use serde_json::json;
+
+use super::stored;
+use crate::args::{AlertAddArgs, AlertCommand, Format, SettingsListArgs, SilenceArgs};
+use crate::exit::{Exit, Failure};
+use crate::output::json::{List, to_json, to_yaml};
+use crate::output::shell_word;
+use crate::output::style::{DIM, paint};
+use crate::output::table::{Cell, Table};
+use crate::session::Session;
+use crate::time::{age, age_since, rfc3339};
+
+pub async fn run(session: &mut Session, command: &AlertCommand) -> Result<Exit, Failure> {
+    match command {
+        AlertCommand::Add(args) => add(session, args).await?,
+        AlertCommand::List(args) => list(session, args).await?,
+        AlertCommand::Silence(args) => silence(session, args).await?,
+        AlertCommand::Test(args) => {
+            session.client().await?.test_channel(&args.name).await?;
+            session.terminal.say(&format!("the receiver of {} has accepted the test", args.name));
+        }
+        AlertCommand::Remove(args) => {
+            session.client().await?.remove_channel(&args.name).await?;
+            session.terminal.say(&format!("removed channel {}", args.name));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> {
+    let url = match args.url.clone().filter(|url| url != "-") {
+        Some(url) => url,
+        None => {
+            let typed = crate::console::hidden_line(|| session.terminal.say_inline("URL: "));
+            let bytes = typed
+                .map_or_else(|| stored::read(std::io::stdin().lock(), CHANNEL_URL_MAX_BYTES + 2, "the URL"), Ok)?;
+            String::from_utf8_lossy(&bytes).trim().to_owned()
+        }
+    };
+    let (client, project) = (session.client().await?, args.project.clone().unwrap_or_default());
+    let request = v1::PutChannelRequest {
+        request: None,
+        name: args.name.clone(),
+        url,
+        r#type: args.channel_type.clone().unwrap_or_default(),
+        project: project.clone(),
+        replace: args.replace,
+    };
+    let channel = client.put_channel(request).await?;
+    let (name, whom) = (&channel.name, stored::for_whom(&project));
+    session.terminal.say(&format!("added channel {name}: {} at {}, {whom}", channel.r#type, channel.host));
+    if !project.is_empty() && client.snapshot(&project, 0).await.is_ok_and(|snapshot| snapshot.projects.is_empty()) {
+        session.terminal.notes([format!("there is no project {project} yet")]);
+    }
+    let ctl = session.ctl();
+    session.terminal.say(&format!("{} {ctl} alert test {}", paint(DIM, "next:"), shell_word(name)));
+    Ok(())
+}
+
+async fn list(session: &mut Session, args: &SettingsListArgs) -> Result<(), Failure> {
+    let answer = session.client().await?.channels(args.of.project.as_deref().unwrap_or_default()).await?;
+    let item = |channel: &v1::AlertChannel| {
+        json!({
+            "name": channel.name, "type": channel.r#type, "project": channel.project, "host": channel.host,
+            "queued": channel.queued, "delivered_at": rfc3339(channel.delivered_at_unix_ms), "last_error": channel.last_error,
+        })
+    };
+    let list =
+        List { kind: "ChannelList", revision: answer.revision, items: answer.channels.iter().map(item).collect() };
+    let text = match args.output.format {
+        Format::Json => to_json(&list),
+        Format::Yaml => to_yaml(&list),
+        Format::Name => answer.channels.iter().map(|channel| format!("{}\n", channel.name)).collect(),
+        _ if answer.channels.is_empty() => {
+            let ctl = session.ctl();
+            session.terminal.say(&format!("there are no channels; `{ctl} alert add NAME URL` adds one"));
+            String::new()
+        }
+        Format::Table => table(&answer).render(session.terminal.width),
+        Format::Wide => table(&answer).render(None),
+    };
+    Ok(session.terminal.print(&text)?)
+}
+
+fn table(answer: &v1::GetChannelsResponse) -> Table {
+    let mut table = Table::new(&["NAME", "TYPE", "HOST", "PROJECT", "QUEUED", "DELIVERED", "LAST ERROR"]);
+    for channel in &answer.channels {
+        let project = if channel.project.is_empty() { "(all)" } else { &channel.project };
+        let delivered = match channel.delivered_at_unix_ms {
+            0 => "never".to_owned(),
+            at => format!("{} ago", age_since(answer.at_unix_ms, at)),
+        };
+        let cells = [
+            &channel.name,
+            &channel.r#type,
+            &channel.host,
+            project,
+            &channel.queued.to_string(),
+            &delivered,
+            &channel.last_error,
+        ];
+        table.row(cells.map(Cell::from).into());
+    }
+    table
+}
+
+async fn silence(session: &mut Session, args: &SilenceArgs) -> Result<(), Failure> {
+    let subject = args.subject.as_deref().unwrap_or_default();
+    if subject.is_empty() && !args.all {
+        return Err(Failure::usage("the subject is empty").hint("name one, or silence everything with --all"));
+    }
+    let for_ms = if args.end { 0 } else { u64::try_from(args.duration.as_millis()).unwrap_or(u64::MAX) };
+    let changed = session.client().await?.silence(subject, for_ms).await?.changed;
+    let what = if args.all { "everything" } else { subject };
+    session.terminal.say(&match (for_ms, changed) {
+        (0, true) => format!("{what} is no longer silenced"),
+        (0, false) => format!("{what} was not silenced"),
+        _ => format!("{what} is silenced for {}; what is still wrong then is sent", age(for_ms)),
+    });
+    Ok(())
+}

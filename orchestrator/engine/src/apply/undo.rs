@@ -1,0 +1,114 @@
+//! `ctl rollout undo`: makes a new release from an earlier one, for one service or for a whole project.
+
+use proto_model::id::{ProjectName, ServiceKey, ServiceName};
+use proto_model::spec::{ProjectSpec, ServiceSpec};
+use std::sync::Arc;
+
+use super::release::{self, NewRelease};
+use crate::model::service::volumes_used;
+use crate::model::{Origin, Project, Release, Service};
+use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::state::versions::UNDO_TO_SERVED;
+
+pub(super) fn service(state: &mut State, project: &Project, service: &Service, to: Option<u64>) -> Outcome {
+    let (name, skips) = (&service.key.service, state.version >= UNDO_TO_SERVED);
+    let is_earlier = |release: &Release| {
+        release.spec.services.get(name).is_some_and(|spec| *spec != *service.spec)
+            && (!skips || has_served(project, release, name))
+    };
+    let none = match skips {
+        true => "no kept release with a different spec for it has served; `ctl rollout history` lists them",
+        false => "no kept release has a different spec for it; `ctl rollout history` lists them",
+    };
+    let found = choose(project, to, is_earlier, none).and_then(|release| match release.spec.services.get(name) {
+        Some(before) => Ok((release, before)),
+        None => Err(format!("release {} has no service `{name}`", release.number)),
+    });
+    let (release, before) = match found {
+        Ok(found) => found,
+        Err(problem) => return Outcome::Rejected(Rejection::NoRollout { service: service.key.clone(), problem }),
+    };
+    let mut spec = (**project.spec()).clone();
+    restore(&mut spec, &release.spec, name, before);
+    let origin = Origin::Undone { service: name.clone(), to: release.number };
+    let notices = Vec::from_iter(skips.then(|| describe(name, release, before)));
+    release::admit_and_put(state, Some(project), NewRelease { spec, origin, notices })
+}
+
+/// Services that the earlier release lacks stay, and deleted ones stay deleted: an undo changes versions, not the set.
+pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) -> Outcome {
+    let Some(project) = state.project(name).filter(|project| project.deletion.is_none()).cloned() else {
+        return Outcome::Rejected(Rejection::NoProject(name.clone()));
+    };
+    let present = Arc::clone(project.spec());
+    let changes = |release: &Release| -> Vec<ServiceName> {
+        let differs =
+            |name: &&ServiceName| release.spec.services.get(*name).is_some_and(|s| *s != present.services[*name]);
+        present.services.keys().filter(differs).cloned().collect()
+    };
+    let is_earlier = |release: &Release| {
+        let names = changes(release);
+        !names.is_empty() && names.iter().all(|name| has_served(&project, release, name))
+    };
+    let none = "no kept release with different services has served; `ctl rollout history SERVICE` lists them";
+    let release = match choose(&project, to, is_earlier, none) {
+        Ok(release) => release,
+        Err(problem) => return Outcome::Rejected(Rejection::WrongState(format!("project `{name}`: {problem}"))),
+    };
+    let (mut spec, mut notices) = ((*present).clone(), Vec::new());
+    for service in changes(release) {
+        let (before, key) = (&release.spec.services[&service], ServiceKey { project: name.clone(), service });
+        restore(&mut spec, &release.spec, &key.service, before);
+        notices.push(describe(&key.service, release, before));
+        notices
+            .extend(state.service(&key).filter(|s| s.is_stopped()).map(|_| format!("`{}` stays stopped", key.service)));
+    }
+    let added = present.services.keys().filter(|name| !release.spec.services.contains_key(*name));
+    notices.extend(added.map(|name| format!("`{name}` is not in release {}, and stays as it is", release.number)));
+    let origin = Origin::ProjectUndone { to: release.number };
+    release::admit_and_put(state, Some(&project), NewRelease { spec, origin, notices })
+}
+
+fn choose<'a>(
+    project: &'a Project,
+    to: Option<u64>,
+    is_earlier: impl Fn(&Release) -> bool,
+    none: &str,
+) -> Result<&'a Release, String> {
+    let Some(number) = to else {
+        return project.releases.iter().rev().find(|release| is_earlier(release)).ok_or_else(|| none.to_owned());
+    };
+    project.releases.iter().find(|release| release.number == number).ok_or_else(|| {
+        let kept = Vec::from_iter(project.releases.iter().map(|release| release.number.to_string()));
+        format!("release {number} is not kept; there are {}", kept.join(", "))
+    })
+}
+
+/// A release has an outcome for each service whose update it has ended. Without one, the containers are those of the
+/// release before, or a later release with the same containers has taken the update over.
+fn has_served(project: &Project, release: &Release, name: &ServiceName) -> bool {
+    let was_rolled_back = |number: u64| {
+        project.releases.iter().any(|r| matches!(r.origin, Origin::RolledBack { of, .. } if of == number))
+    };
+    let container = |release: &Release| release.spec.services.get(name).map(|spec| Arc::clone(&spec.container));
+    let earlier = project.releases.iter().rev().skip_while(|other| other.number > release.number);
+    let later = project.releases.iter().skip_while(|other| other.number <= release.number);
+    let is_alike = |other: &&Release| container(other) == container(release);
+    let verdict = earlier.take_while(is_alike).chain(later.take_while(is_alike)).find_map(|other| {
+        let word = other.outcomes.get(name)?.split(':').next()?;
+        // The release that a rollback makes has the same word as the one that failed.
+        Some(word == "done" || word == "rolled-back" && matches!(other.origin, Origin::RolledBack { .. }))
+    });
+    !was_rolled_back(release.number) && verdict.unwrap_or(true)
+}
+
+fn restore(spec: &mut ProjectSpec, earlier: &ProjectSpec, name: &ServiceName, before: &ServiceSpec) {
+    spec.volumes.extend(volumes_used(before, &earlier.volumes));
+    spec.networks.extend(before.networks.iter().cloned());
+    spec.services.insert(name.clone(), before.clone());
+}
+
+fn describe(name: &ServiceName, release: &Release, spec: &ServiceSpec) -> String {
+    format!("`{name}` goes back to release {}, with image {}", release.number, spec.container.image)
+}

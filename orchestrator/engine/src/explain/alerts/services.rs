@@ -1,0 +1,195 @@
+//! The conditions of services and releases. One that a host or another service causes becomes a line of that one's.
+
+use proto_model::id::ServiceKey;
+use proto_model::states::AlertKind::{
+    self, CrashLoop, NoReadyTask, OutOfMemory, PortClosed, PortTaken, ReplicasMissing, RolledBack, RolloutStuck,
+};
+use proto_model::states::ServiceState;
+use proto_model::states::Severity::{self, Critical, Warning};
+use std::collections::BTreeMap;
+
+use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, Words, hosts};
+use crate::explain::{self, lost, ports};
+use crate::model::alert::{FAILURES_COUNTED, FAILURES_WITHIN_MS};
+use crate::model::{Node, Origin, Project, Release, RolloutState, Service, Task};
+use crate::placement::filter::check_eligible;
+use crate::slot_set::SlotSet;
+use crate::state::State;
+
+/// The kind, severity and delay of a condition, and what it says of the service.
+type Trouble = ((AlertKind, Severity, u64), String);
+
+pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
+    found.extend(
+        state
+            .projects()
+            .filter_map(|project| Some((format!("release/{}", project.name), rolled_back(state, project)?))),
+    );
+    let watched = state.services().filter(|service| service.is_active() && !service.is_one_off());
+    let troubled: BTreeMap<&ServiceKey, (&Service, Condition)> =
+        watched.filter_map(|service| Some((&service.key, (&**service, condition(state, service, moment)?)))).collect();
+    let mut effects = Vec::new();
+    for (service, condition) in troubled.values() {
+        let root = root_cause(service, &troubled);
+        let is_of_host = matches!(troubled[&root.key].1.alert.kind, NoReadyTask | ReplicasMissing);
+        let host = Some(root).filter(|_| is_of_host).and_then(|root| failed_host(state, root, found));
+        match host {
+            Some((key, node)) => effects.push((key, service, condition, node.is_shutting_down())),
+            None if root.key != service.key => effects.push((key(&root.key), service, condition, true)),
+            None => _ = found.insert(key(&service.key), condition.clone()),
+        }
+    }
+    for (cause, service, effect, keeps_delay) in effects {
+        if let Some(cause) = found.get_mut(&cause) {
+            cause.absorb(&service.key.project, effect);
+            cause.delay_ms = if keeps_delay { cause.delay_ms } else { cause.delay_ms.min(effect.delay_ms) };
+        }
+    }
+}
+
+fn key(service: &ServiceKey) -> String {
+    format!("service/{service}")
+}
+
+fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condition> {
+    let key = &service.key;
+    let (grade, what) = crash_loop(state, service, moment)
+        .or_else(|| shortage(state, service))
+        .or_else(|| stuck(service))
+        .or_else(|| port(state, service))?;
+    let told = explain::why(state, key, None, moment.wall)?;
+    let command = format!("ctl why {key}");
+    let next = if told.next == explain::NOTHING_TO_DO { format!("see `ctl logs {key}`") } else { told.next };
+    let child_kills = state.tasks_of(key).find_map(|task| task.status.child_kills()).filter(|_| grade.0 == OutOfMemory);
+    let words =
+        Words { summary: format!("{key} {what}"), cause: child_kills.cloned().unwrap_or(told.cause), next, command };
+    Some(Condition::new(grade, key.to_string(), Some(&key.project), words))
+}
+
+/// A running update decides by itself what a failure means.
+fn crash_loop(state: &State, service: &Service, moment: &Moment) -> Option<Trouble> {
+    if service.rollout.as_ref().is_some_and(|rollout| rollout.is_running()) {
+        return None;
+    }
+    // Once told, it lasts until the crashes have stopped. Slow ones would otherwise begin and end it again and again.
+    let told = state.alerts().tracked.get(&key(&service.key)).and_then(|tracked| tracked.fired.as_ref());
+    let is_told = told.is_some_and(|alert| matches!(alert.kind, CrashLoop | OutOfMemory));
+    let looping =
+        state.tasks_of(&service.key).filter(|task| task.is_wanted() && !task.is_complete()).find_map(|task| {
+            let failures = state.alerts().failures.get(&(service.key.clone(), task.slot))?;
+            let counted = if is_told { failures.last.last() } else { failures.last.first() };
+            let (since, _) = counted.filter(|_| failures.last.len() >= FAILURES_COUNTED)?;
+            let is_looping =
+                failures.spec_hash == service.spec_hash && moment.now.since_ms(*since) <= FAILURES_WITHIN_MS;
+            is_looping.then_some(failures)
+        })?;
+    Some(match looping.last.last().is_some_and(|(_, for_memory)| *for_memory) {
+        true => ((OutOfMemory, Critical, AT_ONCE), "keeps running out of memory".to_owned()),
+        false => ((CrashLoop, Critical, AT_ONCE), "keeps crashing".to_owned()),
+    })
+}
+
+fn shortage(state: &State, service: &Service) -> Option<Trouble> {
+    let (counts, set) = (explain::counts(state, service), SlotSet::of(state, service));
+    let (serving, wanted) = (counts.ready + counts.complete, if set.has_any() { set.count() } else { 1 });
+    if serving >= wanted {
+        return None;
+    }
+    if serving > 0 {
+        return Some(((ReplicasMissing, Warning, PATIENT_MS), format!("has {serving} of {wanted} replicas ready")));
+    }
+    let is_copied =
+        state.volumes_in(&service.key.project).any(|v| v.locked_until.is_some() && service.mounts(&v.docker_name));
+    let has_failed = matches!(
+        explain::service(state, service).state,
+        ServiceState::Failed | ServiceState::Degraded | ServiceState::Paused
+    );
+    let is_lost = state.tasks_of(&service.key).any(|task| task.is_wanted() && lost::is_lost(state, task));
+    let delay_ms = if (has_failed || is_lost) && !is_copied { OUTAGE_MS } else { PATIENT_MS };
+    Some(((NoReadyTask, Critical, delay_ms), "has no ready task".to_owned()))
+}
+
+fn stuck(service: &Service) -> Option<Trouble> {
+    let rollout = service.rollout.as_ref()?;
+    let what = match &rollout.state {
+        // An operator who pauses an update knows of it.
+        RolloutState::Paused { .. } if !rollout.failed.is_empty() => "has an update that is paused after a failure",
+        RolloutState::Failed { .. } => "has an update that has failed",
+        _ => return None,
+    };
+    Some(((RolloutStuck, Warning, AT_ONCE), what.to_owned()))
+}
+
+fn port(state: &State, service: &Service) -> Option<Trouble> {
+    if !service.spec.routes.is_empty() && !ports::closed_in(state, &service.key, None).is_empty() {
+        return Some(((PortClosed, Critical, PATIENT_MS), "does not listen on the port of its route".to_owned()));
+    }
+    let problem = explain::port_problem(state, Some(&service.key).filter(|_| !service.spec.ports.is_empty())?)?;
+    Some(((PortTaken, Warning, PATIENT_MS), format!("cannot publish port {}", problem.port.published)))
+}
+
+/// The service itself, or the troubled one that it waits for in the end. Admission refuses cycles.
+fn root_cause<'a>(mut service: &'a Service, troubled: &BTreeMap<&ServiceKey, (&'a Service, Condition)>) -> &'a Service {
+    for _ in 0..troubled.len() {
+        let key = |name| ServiceKey { project: service.key.project.clone(), service: name };
+        match service.unmet_dependencies().find_map(|(name, _)| troubled.get(&key(name.clone()))) {
+            Some((dependency, _)) => service = dependency,
+            None => break,
+        }
+    }
+    service
+}
+
+/// The host whose condition explains all that the service lacks, with the key of that condition.
+fn failed_host<'a>(state: &'a State, service: &'a Service, found: &Conditions) -> Option<(String, &'a Node)> {
+    let of_node = |node: &'a Node| {
+        let is_full = !node.conditions.disk_problem.is_empty();
+        let outage = Some(hosts::key(&node.info.hostname))
+            .filter(|key| found.get(key).is_some_and(|c| c.alert.kind != AlertKind::ServerDown));
+        Some((outage.or_else(|| is_full.then(|| hosts::disk_key(&node.info.hostname)))?, node))
+    };
+    let of_task = |task: &Task| of_node(state.node(task.node)?);
+    let set = SlotSet::of(state, service);
+    let mut cause = None;
+    for slot in set.iter() {
+        let wanted = || state.tasks_in(&service.key, slot).filter(|task| task.is_wanted());
+        if wanted().any(|task| task.is_satisfied() && !state.is_task_lost(task)) {
+            continue;
+        }
+        cause = Some(match (wanted().last(), state.volume_node(service, slot).or(set.node_of(slot))) {
+            (Some(newest), _) => of_task(newest)?,
+            (None, Some(node)) => of_node(state.node(node)?)?,
+            (None, None) => only_eligible(state, service, of_node)?,
+        });
+    }
+    // A global service has no slots on lost nodes.
+    cause.or_else(|| only_eligible(state, service, of_node))
+}
+
+/// A failed host, if all hosts on which the service may run have failed.
+fn only_eligible<'a, T>(state: &'a State, service: &Service, failed: impl Fn(&'a Node) -> Option<T>) -> Option<T> {
+    let eligible = state.nodes().filter(|node| check_eligible(&service.spec, node).is_ok());
+    eligible.map(|node| failed(node)).collect::<Option<Vec<T>>>()?.pop()
+}
+
+/// It lasts until a later release has been rolled out, or the file of the one that runs is applied.
+fn rolled_back(state: &State, project: &Project) -> Option<Condition> {
+    let is_decided = |release: &&Release| match release.origin {
+        Origin::Scaled { .. } | Origin::Restarted { .. } | Origin::ServiceDeleted { .. } => false,
+        Origin::RolledBack { .. } => true,
+        _ => !state
+            .services_of(&project.name)
+            .filter_map(|s| s.rollout.as_ref())
+            .any(|r| r.release == release.number && r.is_running()),
+    };
+    let last = project.releases.iter().rev().find(is_decided).filter(|release| !release.accepted)?;
+    let Origin::RolledBack { of, to, cause } = &last.origin else { return None };
+    let name = Some(&project.name).filter(|_| project.deletion.is_none())?;
+    let words = Words {
+        summary: format!("release {of} of {name} failed and was rolled back to release {to}"),
+        cause: cause.clone(),
+        next: "fix the cause and apply again".to_owned(),
+        command: format!("ctl rollout history {name}/{}", cause.split('.').next().unwrap_or_default()),
+    };
+    Some(Condition::new((RolledBack, Warning, AT_ONCE), name.to_string(), Some(name), words))
+}

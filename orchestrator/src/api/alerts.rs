@@ -1,0 +1,206 @@
+//! The gRPC service `Alerts`: what is wrong now, channels and silences.
+
+use std::sync::Arc;
+
+use proto::convert::parsed;
+use proto::id::ProjectName;
+use proto::states::{AlertState, ChannelType};
+use proto::syntax::is_docker_name;
+use proto::v1;
+use proto::v1::alerts_server::Alerts;
+use tonic::{Request, Response, Status};
+
+use super::changes::{changed, invalid};
+use super::refusal::wrong_field;
+use super::{Answer, Api};
+use crate::access::{admit, admit_change};
+use crate::alerts::{Alerting, Receiver};
+use crate::engine::explain::alerts::{conditions, state_of};
+use crate::engine::model::{Alert, AlertChange, AlertChannel};
+use crate::engine::{Command, State};
+use crate::pki::salt::salted;
+
+const NAME_MAX_BYTES: usize = 63;
+const SILENCE_MAX_MS: u64 = 366 * 86_400_000;
+
+#[tonic::async_trait]
+impl Alerts for Api {
+    async fn get_alerts(&self, request: Request<v1::GetAlertsRequest>) -> Answer<v1::GetAlertsResponse> {
+        let project = project(&admit(request)?.project)?;
+        self.read_barrier().await?;
+        let (state, now) = (self.present(), self.clock.wall());
+        let is_own =
+            |subject: &str| project.as_ref().is_none_or(|own| ["", own.as_str()].contains(&project_of(subject)));
+        let silences = state.alerts().silences.iter().filter(|(subject, until)| **until > now && is_own(subject));
+        Ok(Response::new(v1::GetAlertsResponse {
+            alerts: self.alerts(&state, project.as_ref()),
+            silences: silences
+                .map(|(subject, until)| v1::AlertSilence { subject: subject.clone(), until_unix_ms: until.0 })
+                .collect(),
+            failing_channels: channels(&state, project.as_ref())
+                .filter(|channel| !channel.last_error.is_empty())
+                .collect(),
+            revision: state.revision().0,
+            at_unix_ms: now.0,
+        }))
+    }
+
+    async fn get_channels(&self, request: Request<v1::GetChannelsRequest>) -> Answer<v1::GetChannelsResponse> {
+        let project = project(&admit(request)?.project)?;
+        self.read_barrier().await?;
+        let state = self.present();
+        let (channels, revision) = (channels(&state, project.as_ref()).collect(), state.revision().0);
+        Ok(Response::new(v1::GetChannelsResponse { channels, revision, at_unix_ms: self.clock.wall().0 }))
+    }
+
+    async fn put_channel(&self, request: Request<v1::PutChannelRequest>) -> Answer<v1::AlertChannel> {
+        let (call, request) = admit_change(request)?;
+        let (name, project) = (request.name, project(&request.project)?);
+        if name.len() > NAME_MAX_BYTES || !is_docker_name(&name) {
+            return Err(wrong_field("name", "may have only up to 63 letters, digits, `.`, `_` and `-`", ""));
+        }
+        let unknown = || wrong_field("type", "is unknown", "see `ctl alert add --help`");
+        let asked = Some(&request.r#type).filter(|word| !word.is_empty());
+        let asked = asked.map(|word| ChannelType::parse(word).ok_or_else(unknown)).transpose()?;
+        let receiver = Receiver::parse(&request.url, asked).map_err(|why| wrong_field("url", &why, ""))?;
+        if receiver.channel_type == ChannelType::Heartbeat && project.is_some() {
+            return Err(wrong_field("project", "cannot be set for a heartbeat, which is the whole cluster's", ""));
+        }
+        let channel = AlertChannel {
+            channel_type: receiver.channel_type,
+            project,
+            url: self.seal(&call, salted(&request.url)?).await?,
+            host: receiver.host(),
+            queue: Default::default(),
+            delivered_at: None,
+            last_error: String::new(),
+        };
+        let view = channel_view(&name, &channel);
+        let change = AlertChange::PutChannel { name, channel: Box::new(channel), replace: request.replace };
+        self.change(&call, request.request, Command::ChangeAlerts { change }).await?;
+        Ok(Response::new(view))
+    }
+
+    async fn remove_channel(&self, request: Request<v1::RemoveChannelRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        let change = AlertChange::RemoveChannel { name: proto::chain::shorten(&request.name, NAME_MAX_BYTES + 8) };
+        changed(&self.change(&call, request.request, Command::ChangeAlerts { change }).await?).map(Response::new)
+    }
+
+    async fn test_channel(&self, request: Request<v1::TestChannelRequest>) -> Answer<v1::TestChannelResponse> {
+        let name = admit(request)?.name;
+        self.read_barrier().await?;
+        let state = self.present();
+        let none = || Status::not_found(format!("there is no channel `{name:.80}`; `ctl alert list` shows them"));
+        let channel = state.alerts().channels.get(&name).ok_or_else(none)?;
+        let sent = Box::pin(self.alerting().test(&state, &name, channel)).await;
+        sent.map_err(|why| Status::failed_precondition(format!("{} did not take the message: {why}", channel.host)))?;
+        Ok(Response::new(v1::TestChannelResponse {}))
+    }
+
+    async fn silence(&self, request: Request<v1::SilenceRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        self.read_barrier().await?;
+        let (state, subject) = (self.present(), request.subject);
+        if request.for_ms > SILENCE_MAX_MS {
+            return Err(wrong_field("for_ms", "is longer than a year", ""));
+        } else if !is_subject(&state, &subject) && !state.alerts().silences.contains_key(&subject) {
+            let why = format!(
+                "`{subject:.80}` is no host, project, PROJECT/SERVICE or certificate; `ctl get alerts` shows subjects"
+            );
+            return Err(Status::not_found(why));
+        }
+        // A project can have the name of a host, or of a certificate.
+        let is_shared = subject.is_empty() || is_of_cluster(&state, &subject);
+        if is_shared && !call.caller().is_admin() {
+            let why = Status::permission_denied(
+                "only an admin may silence a host or everything; name a project or a service",
+            );
+            return Err(call.refused("", String::new(), why));
+        }
+        let change = AlertChange::Silence { subject, for_ms: request.for_ms };
+        changed(&self.change(&call, request.request, Command::ChangeAlerts { change }).await?).map(Response::new)
+    }
+}
+
+impl Api {
+    fn alerting(&self) -> Alerting {
+        Alerting { raft: self.raft.clone(), sealer: Arc::clone(&self.sealer), clock: Arc::clone(&self.clock) }
+    }
+
+    /// The present conditions, and then the alerts whose all-clear is not out yet. The gravest come first.
+    pub(super) fn alerts(&self, state: &State, project: Option<&ProjectName>) -> Vec<v1::Alert> {
+        let moment = self.alerting().moment(state);
+        let (present, tracked) = (conditions(state, &moment), &state.alerts().tracked);
+        let mut all = Vec::from_iter(
+            present
+                .iter()
+                .map(|(key, found)| (key, Arc::new(found.alert.clone()), state_of(state, key, found, &moment))),
+        );
+        all.sort_by_key(|(_, alert, _)| std::cmp::Reverse(alert.severity));
+        let ending = tracked.iter().filter(|(key, known)| !present.contains_key(*key) && known.gone_since.is_some());
+        all.extend(ending.filter_map(|(key, known)| Some((key, known.fired.clone()?, AlertState::Ending))));
+        let view = |(key, alert, state): (&String, Arc<Alert>, AlertState)| {
+            let since_unix_ms = tracked.get(key).map_or(0, |known| known.since_wall.0);
+            Some(alert_view(&*alert.for_project(project)?, state, since_unix_ms))
+        };
+        all.into_iter().filter_map(view).collect()
+    }
+}
+
+fn project(text: &str) -> Result<Option<ProjectName>, Status> {
+    Some(text).filter(|text| !text.is_empty()).map(|text| parsed("project", text).map_err(invalid)).transpose()
+}
+
+fn project_of(subject: &str) -> &str {
+    subject.split('/').next().unwrap_or_default()
+}
+
+fn is_of_cluster(state: &State, subject: &str) -> bool {
+    state.nodes().any(|node| node.info.hostname == subject)
+        || state.servers().any(|server| state.server_name(server) == subject)
+        || state.gateway().certificates.contains_key(subject)
+}
+
+fn is_subject(state: &State, subject: &str) -> bool {
+    subject.is_empty()
+        || is_of_cluster(state, subject)
+        || state.projects().any(|project| project.name.as_str() == subject)
+        || state.services().any(|service| service.key.to_string() == subject)
+}
+
+fn alert_view(alert: &Alert, state: AlertState, since_unix_ms: u64) -> v1::Alert {
+    v1::Alert {
+        kind: alert.kind.to_string(),
+        severity: alert.severity.to_string(),
+        state: state.to_string(),
+        subject: alert.subject.clone(),
+        project: alert.project.as_ref().map(ToString::to_string).unwrap_or_default(),
+        summary: alert.summary.clone(),
+        cause: alert.cause.clone(),
+        next: alert.next.clone(),
+        command: alert.command.clone(),
+        affected: alert.affected.values().flatten().cloned().collect(),
+        since_unix_ms,
+    }
+}
+
+pub(super) fn channels<'a>(
+    state: &'a State,
+    project: Option<&'a ProjectName>,
+) -> impl Iterator<Item = v1::AlertChannel> {
+    let own = state.alerts().channels.iter().filter(move |(_, c)| project.is_none() || c.project.as_ref() == project);
+    own.map(|(name, channel)| channel_view(name, channel))
+}
+
+fn channel_view(name: &str, channel: &AlertChannel) -> v1::AlertChannel {
+    v1::AlertChannel {
+        name: name.to_owned(),
+        r#type: channel.channel_type.to_string(),
+        project: channel.project.as_ref().map(ToString::to_string).unwrap_or_default(),
+        host: channel.host.clone(),
+        queued: u32::try_from(channel.queue.len()).unwrap_or(u32::MAX),
+        delivered_at_unix_ms: channel.delivered_at.map_or(0, |at| at.0),
+        last_error: channel.last_error.clone(),
+    }
+}
