@@ -2,6 +2,8 @@
 
 use tests::docker::laptop::Laptop;
 
+use crate::hosts::setup::eventually;
+
 pub fn trees_go_there_and_back(laptop: &Laptop) {
     laptop.ok("mkdir -p 'tree/a b/空'; head -c 3000000 /dev/urandom >tree/big; chmod 751 tree/big 'tree/a b'
         echo x >tree/$(printf 'n%.0s' {1..200}); echo mine >outside; ln -s $PWD/outside tree/out; ln -s big tree/in
@@ -34,7 +36,9 @@ pub fn a_task_that_never_started_is_not_taken_for_empty(laptop: &Laptop) {
     let manifest = format!("services: {{never: {{image: '{}', entrypoint: [/nonesuch]}}}}", tests::docker::IMAGE);
     laptop.write("never.yaml", &manifest);
     laptop.ok("ctl apply -f never.yaml -p q --no-wait");
-    laptop.until("! ctl cp q/never:/shop never 2>said && grep 'has no container now' said");
+    // It has no container only during its back-off, which is shorter than a call of ctl for the first few attempts.
+    let is_refused = "! ctl cp q/never:/shop never 2>said && grep 'has no container now' said";
+    eventually("a copy falls between two attempts", || laptop.sh(is_refused).exit == 0);
     laptop.ok("ctl delete project q --yes");
 }
 
