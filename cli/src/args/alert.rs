@@ -61,7 +61,7 @@ pub struct ChannelName {
 
 #[derive(Debug, ClapArgs)]
 pub struct SilenceArgs {
-    /// A host, a project or PROJECT/SERVICE, as `ctl get alerts` shows it
+    /// A host, a project or [PROJECT/]SERVICE, as `ctl get alerts` shows it
     #[arg(add = NameKind::Anything, required_unless_present = "all", conflicts_with = "all")]
     pub subject: Option<String>,
     /// Everything; needs an admin

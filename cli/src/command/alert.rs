@@ -7,6 +7,7 @@ use serde_json::json;
 use super::stored;
 use crate::args::{AlertAddArgs, AlertCommand, Format, SettingsListArgs, SilenceArgs};
 use crate::exit::{Exit, Failure};
+use crate::name;
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::shell_word;
 use crate::output::style::{DIM, paint};
@@ -32,6 +33,9 @@ pub async fn run(session: &mut Session, command: &AlertCommand) -> Result<Exit, 
 }
 
 async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> {
+    if args.name.contains("://") {
+        return Err(Failure::usage("the channel's name comes before its URL").hint("ctl alert add NAME URL"));
+    }
     let url = match args.url.clone().filter(|url| url != "-") {
         Some(url) => url,
         None => {
@@ -114,7 +118,9 @@ async fn silence(session: &mut Session, args: &SilenceArgs) -> Result<(), Failur
         return Err(Failure::usage("the subject is empty").hint("name one, or silence everything with --all"));
     }
     let for_ms = if args.end { 0 } else { u64::try_from(args.duration.as_millis()).unwrap_or(u64::MAX) };
-    let changed = session.client().await?.silence(subject, for_ms).await?.changed;
+    let client = session.client().await?;
+    let subject = &*qualified(subject, &client.snapshot("", 0).await?);
+    let changed = client.silence(subject, for_ms).await?.changed;
     let what = if args.all { "everything" } else { subject };
     session.terminal.say(&match (for_ms, changed) {
         (0, true) => format!("{what} is no longer silenced"),
@@ -122,4 +128,14 @@ async fn silence(session: &mut Session, args: &SilenceArgs) -> Result<(), Failur
         _ => format!("{what} is silenced for {}; what is still wrong then is sent", age(for_ms)),
     });
     Ok(())
+}
+
+/// Adds the project to the name of a service, if nothing else has that name. The server judges all other subjects.
+fn qualified(subject: &str, snapshot: &v1::Snapshot) -> String {
+    let hosts = snapshot.nodes.iter().filter_map(|node| Some(&node.info.as_ref()?.hostname));
+    let mut others = hosts.chain(snapshot.projects.iter().map(|project| &project.name));
+    match name::find(subject, &name::Scope::default(), snapshot) {
+        Ok(found) if found.slot.is_none() && !others.any(|other| other == subject) => found.to_string(),
+        _ => subject.to_owned(),
+    }
 }

@@ -78,7 +78,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         format!("Remove node {} with {tasks} task{}{also}{its_server}?", paint(BOLD, &info.hostname), plural(tasks));
     let (ctl, host) = (session.ctl(), &info.hostname);
     let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
-    if is_lost && !args.yes {
+    if is_lost && !args.yes && session.terminal.can_ask {
         session.terminal.notes(needed.iter().map(|volume| {
             let title = crate::output::volumes::title(volume);
             format!(

@@ -57,7 +57,7 @@ impl Receiver {
         if text.len() > CHANNEL_URL_MAX_BYTES {
             return Err(format!("is longer than {CHANNEL_URL_MAX_BYTES} bytes"));
         }
-        let url = Url::parse(text).map_err(|error| format!("is no URL ({error})"))?;
+        let url = Url::parse(text).map_err(|error| format!("is no URL such as https://HOST/PATH ({error})"))?;
         let channel_type = channel_type.unwrap_or_else(|| recognise(&url));
         let needs =
             |name: &str| parameter(&url, name).map(drop).ok_or(format!("needs `?{name}=...` for {channel_type}"));

@@ -15,7 +15,7 @@ use super::refusal::wrong_field;
 use super::{Answer, Api};
 use crate::access::{admit, admit_change};
 use crate::alerts::{Alerting, Receiver};
-use crate::engine::explain::alerts::{conditions, state_of};
+use crate::engine::explain::alerts::{conditions, is_ending, state_of};
 use crate::engine::model::{Alert, AlertChange, AlertChannel};
 use crate::engine::{Command, State};
 use crate::pki::salt::salted;
@@ -138,7 +138,7 @@ impl Api {
                 .map(|(key, found)| (key, Arc::new(found.alert.clone()), state_of(state, key, found, &moment))),
         );
         all.sort_by_key(|(_, alert, _)| std::cmp::Reverse(alert.severity));
-        let ending = tracked.iter().filter(|(key, known)| !present.contains_key(*key) && known.gone_since.is_some());
+        let ending = tracked.iter().filter(|(key, _)| is_ending(state, key, &present));
         all.extend(ending.filter_map(|(key, known)| Some((key, known.fired.clone()?, AlertState::Ending))));
         let view = |(key, alert, state): (&String, Arc<Alert>, AlertState)| {
             let since_unix_ms = tracked.get(key).map_or(0, |known| known.since_wall.0);

@@ -110,5 +110,9 @@ fn restore(spec: &mut ProjectSpec, earlier: &ProjectSpec, name: &ServiceName, be
 }
 
 fn describe(name: &ServiceName, release: &Release, spec: &ServiceSpec) -> String {
-    format!("`{name}` goes back to release {}, with image {}", release.number, spec.container.image)
+    let rollback = match release.origin {
+        Origin::RolledBack { to, .. } => format!(" (the rollback to release {to})"),
+        _ => String::new(),
+    };
+    format!("`{name}` goes back to release {}{rollback}, with image {}", release.number, spec.container.image)
 }

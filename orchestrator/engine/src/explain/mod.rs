@@ -19,6 +19,7 @@ use super::state::State;
 use super::words::{describe_exit, span};
 
 pub mod alerts;
+mod crashes;
 mod data;
 pub mod drain;
 mod global;
@@ -211,7 +212,7 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     let is_under_way = service.rollout.as_ref().is_some_and(|r| !r.is_done());
     if counts.current_satisfied >= wanted && !has_outdated(state, service) && !surplus && !is_under_way {
         let all_complete = wanted > 0 && counts.complete >= wanted;
-        let mut tasks = state.tasks_of(&service.key).filter(|_| !all_complete);
+        let mut tasks = state.tasks_of(&service.key).filter(|task| !all_complete && !lost::is_lost(state, task));
         let warning = tasks.find_map(|task| warning(state, task)).unwrap_or_default();
         return Summary::new(if all_complete { ServiceState::Complete } else { ServiceState::Running }, warning);
     }

@@ -66,7 +66,13 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let now = format!("{host} is {}{}; {}", summary.state, since(state, node, wall), held(&tasks));
     let (cause, next) = match (node.reachability, node.conditions.engine_problem.as_str()) {
         (Reachability::Down { .. }, _) => {
-            let of_lost = || format!("{}; {}", next_of_lost(state, host, &tasks), super::removal_hint(host));
+            let hint = match tasks.iter().any(|task| task.is_wanted() && is_bound(state, task)) {
+                true => format!(
+                    "if it does not come back: first `ctl volume restore` from your backups, then `ctl node remove {host}`"
+                ),
+                false => super::removal_hint(host),
+            };
+            let of_lost = || format!("{}; {hint}", next_of_lost(state, host, &tasks));
             (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
         }
         (Reachability::Up, _) if node.is_shutting_down() => {
@@ -154,14 +160,17 @@ fn load(state: &State, node: &Node) -> String {
     format!("{} of {} CPUs and {} of {} of memory are reserved", cpus.0, cpus.1, memory.0, memory.1)
 }
 
+fn is_bound(state: &State, task: &Task) -> bool {
+    state.service(&task.service).is_some_and(|service| state.is_bound(service, task))
+}
+
 fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
     let is_global = |t: &Task| state.service(&t.service).is_some_and(|s| s.is_global());
-    let is_bound = |t: &Task| state.service(&t.service).is_some_and(|s| state.is_bound(s, t));
     let is_held = |t: &Task| state.service(&t.service).is_some_and(|s| super::lost::held(state, s, t).is_some());
-    let waits = tasks.iter().filter(|t| t.is_wanted() && (is_bound(t) || is_global(t))).count();
+    let waits = tasks.iter().filter(|t| t.is_wanted() && (is_bound(state, t) || is_global(t))).count();
     let because = match tasks.iter().any(|t| t.is_wanted() && is_global(t)) {
-        true => "their volumes are there, or they belong to global services",
-        false => "their volumes are there",
+        true => "their data is there, or they belong to global services",
+        false => "their data is there",
     };
     let moves = tasks.iter().filter(|t| t.is_wanted()).count() - waits;
     match (moves, waits) {
@@ -169,6 +178,7 @@ fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
         (_, 0) if tasks.iter().any(|t| is_held(t)) => "its tasks are replaced on other nodes, but see below".to_owned(),
         (_, 0) => "its tasks are replaced on other nodes as soon as one can hold them".to_owned(),
         (0, _) => format!("its tasks wait until {host} is back, because {because}"),
+        (_, 1) => "its tasks are replaced on other nodes, except for one that can run only there".to_owned(),
         _ => format!("its tasks are replaced on other nodes, except for {waits}, because {because}"),
     }
 }

@@ -127,9 +127,16 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
         _ if none.filters.iter().any(|f| f.filter.starts_with("volume-")) => {
             "it is placed as soon as a node can give it its data; `ctl volume list` shows where that is"
         }
+        _ if state.nodes().all(|node| is_constrained(service, node)) => {
+            "it is placed as soon as a node meets its constraints: label one (`ctl node label`), or change them"
+        }
         _ => "it is placed as soon as a node can hold it: free some room, add a node, or ask for less",
     };
     Some(Explanation { now, cause: none.one_line(), next: next.to_owned(), detail: none.by_filter() })
+}
+
+fn is_constrained(service: &Service, node: &Node) -> bool {
+    matches!(filter::check_eligible(&service.spec, node), Err(Refusal::Constraint { .. }))
 }
 
 /// Formats sorted slots as `1, 3-5, 9`.

@@ -11,10 +11,9 @@ use proto_model::states::{ServiceState, TaskState};
 use proto_model::task_state::{Phase, TaskStatus};
 use std::sync::Arc;
 
-use super::global;
 use super::unplaced::{self, NoNode};
 use super::{
-    Explanation, NOTHING_TO_DO, Summary, counts, describe_unmet_dependencies, port_problem,
+    Explanation, NOTHING_TO_DO, Summary, counts, crashes, describe_unmet_dependencies, global, port_problem,
     service as summarize_service, span,
 };
 use crate::model::{Event, Rollout, Service, Task};
@@ -26,8 +25,10 @@ use crate::words::ago;
 /// Explains a service or one slot. `wall` is the current time, for computing ages.
 pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> Option<Explanation> {
     let service = state.service(key)?;
-    let mut explained =
-        if service.removing { of_removed(state, service) } else { from_last_statuses(state, service, slot, wall) };
+    let mut explained = match service.removing {
+        true => of_removed(state, service),
+        false => with_crash_loop(state, service, slot, wall, from_last_statuses(state, service, slot, wall)),
+    };
     explained.detail.extend(crate::artifacts::at_risk(state, service));
     Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
@@ -37,6 +38,27 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
         },
         None => explained,
     })
+}
+
+/// Between two failures a looping replica is ready, but there is still something to do.
+fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: Wall, told: Explanation) -> Explanation {
+    let now = state.clock().after_ms(wall.0.saturating_sub(state.wall().0));
+    let is_meant = |task: &Task| slot.or_else(|| first_troubled(state, service)).is_none_or(|slot| task.slot == slot);
+    let Some(found) = crashes::loops(state, service, now).find(|found| is_meant(found.task)) else { return told };
+    if super::lost::is_lost(state, found.task) || told.next.contains("`ctl ") {
+        return told;
+    } else if told.next != NOTHING_TO_DO {
+        return Explanation { next: format!("{}; {}", told.next, found.remedy()), ..told };
+    }
+    let child_kills = found.task.status.child_kills().filter(|_| found.is_for_memory);
+    let name = format!("{}.{}", service.key.service, found.task.slot);
+    let cause = child_kills.cloned().unwrap_or_else(|| describe_earlier_run(state, found.task, wall));
+    Explanation {
+        now: told.now,
+        detail: told.detail.into_iter().filter(|line| !line.ends_with(&cause)).collect(),
+        cause: format!("{name}: {cause}"),
+        next: format!("it {}; {}", found.what(), found.remedy()),
+    }
 }
 
 /// The hostname and error of a node of these tasks whose Docker is unusable, which makes their statuses stale.
@@ -142,7 +164,12 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
     }
     let restarted = state.tasks_of(&service.key).filter(|t| has_earlier_run(state, t) && summary.reason.is_empty());
     let Some(last) = restarted.max_by_key(|t| t.status.started_at) else {
-        let started = "all its tasks started and none has ended".to_owned();
+        let started = match state.tasks_of(&service.key).find(|task| super::lost::is_lost(state, task)) {
+            Some(task) => {
+                format!("{}.{} was replaced: {}", service.key.service, task.slot, super::lost::reason(state, task))
+            }
+            None => "all its tasks started and none has ended".to_owned(),
+        };
         let cause = if summary.reason.is_empty() { started } else { summary.reason };
         let warned = state.tasks_of(&service.key).flat_map(|t| warnings(t)).take(1);
         let elsewhere = if set.is_global() { global::node_by_node(state, service) } else { Vec::new() };
@@ -163,6 +190,7 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
     let status = &of.status;
     let node = state.node(of.node).map_or_else(|| of.node.to_string(), |n| n.info.hostname.clone());
     let since = match (status.phase, status.started_at) {
+        _ if summary.state == TaskState::Lost || status.has_lost_process() => String::new(),
         (Phase::Running, Some(at)) => format!(", running for {}", span(wall.0.saturating_sub(at.0))),
         _ => String::new(),
     };
@@ -287,7 +315,14 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
 fn of_misplaced(state: &State, of: &Task) -> Option<String> {
     let node = state.node(of.node).filter(|node| node.is_up() && of.is_wanted() && of.status.is_ready())?;
     super::misplaced(state, node, of)?;
-    Some(format!("it stays there until its next update, or until `ctl restart {}`", of.service))
+    let service = state.service(&of.service)?;
+    let required_node = state.volume_node(service, of.slot);
+    Some(match placement::place_slot(state, &FreeCapacity::of(state), service, required_node) {
+        Ok(_) => format!("it stays there until its next update, or until `ctl restart {}`", of.service),
+        Err(_) => {
+            "it stays there, as it cannot move; correct the labels (`ctl node label`) or its constraints".to_owned()
+        }
+    })
 }
 
 /// The `next` line for an unhealthy task. One that was never ready may just be slow to start.

@@ -157,7 +157,18 @@ impl Alert {
     }
 }
 
+/// The key of a service's condition in `Alerts::tracked`.
+pub fn service_alert_key(service: &ServiceKey) -> String {
+    format!("service/{service}")
+}
+
 impl Alerts {
+    /// Whether the channels were last told that this service is in a crash loop.
+    pub fn has_told_of_crashes(&self, service: &ServiceKey) -> bool {
+        let told = self.tracked.get(&service_alert_key(service)).and_then(|tracked| tracked.fired.as_ref());
+        told.is_some_and(|alert| matches!(alert.kind, AlertKind::CrashLoop | AlertKind::OutOfMemory))
+    }
+
     pub fn blobs(&self) -> impl Iterator<Item = &BlobDigest> {
         self.channels.values().map(|channel| &channel.url)
     }

@@ -24,6 +24,9 @@ pub use filter::Refusal;
 pub use free_capacity::FreeCapacity;
 pub use placer::Placer;
 
+/// Marks a refusal whose words are not true of all the nodes that are counted with it.
+const EXAMPLE: &str = "for example, ";
+
 /// Chooses a node for one task, or says why there is none. `avoid`: a node not to be chosen.
 pub fn place(
     state: &State,
@@ -51,6 +54,9 @@ pub fn place(
             Err(refusal) => {
                 let entry = why.refusals.entry(refusal.kind().into_owned()).or_insert((0, refusal.to_string()));
                 entry.0 += 1;
+                if !entry.1.starts_with(EXAMPLE) && entry.0 > 1 && entry.1 != refusal.to_string() {
+                    entry.1.insert_str(0, EXAMPLE);
+                }
             }
         }
     }

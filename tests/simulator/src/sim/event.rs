@@ -117,7 +117,6 @@ pub enum Fate {
 
 /// From an agent.
 #[derive(Debug, Clone)]
-#[expect(clippy::large_enum_variant, reason = "few are under way at once")]
 pub enum Up {
     /// Hello.
     Hello,

@@ -52,6 +52,8 @@ fn a_lost_host_is_one_message_and_updates_and_a_blip_are_none() {
         std::thread::sleep(Duration::from_secs(70));
     }
     assert_eq!(receivers.told("all"), [""; 0]);
+    assert!(other.ok("ctl alert silence web; ctl get alerts 2>&1").contains("app/web is silenced for"));
+    assert!(other.ok("ctl alert silence app/web --end 2>&1").contains("no longer silenced"));
 
     cluster.disconnect(lost);
     let (down, over) = (format!("firing host h{lost} is down"), format!("resolved host h{lost} is down"));

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::Alert;
 use crate::state::State;
 
-pub use timing::{RESOLVED_AFTER_MS, state_of, steps};
+pub use timing::{RESOLVED_AFTER_MS, is_ending, state_of, steps};
 
 const AT_ONCE: u64 = 0;
 /// For an outage. Longer than a failover or a stop-first update.

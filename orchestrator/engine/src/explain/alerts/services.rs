@@ -9,8 +9,8 @@ use proto_model::states::Severity::{self, Critical, Warning};
 use std::collections::BTreeMap;
 
 use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, Words, hosts};
-use crate::explain::{self, lost, ports};
-use crate::model::alert::{FAILURES_COUNTED, FAILURES_WITHIN_MS};
+use crate::explain::{self, crashes, lost, ports};
+use crate::model::alert::service_alert_key as key;
 use crate::model::{Node, Origin, Project, Release, RolloutState, Service, Task};
 use crate::placement::filter::check_eligible;
 use crate::slot_set::SlotSet;
@@ -47,10 +47,6 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     }
 }
 
-fn key(service: &ServiceKey) -> String {
-    format!("service/{service}")
-}
-
 fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condition> {
     let key = &service.key;
     let (grade, what) = crash_loop(state, service, moment)
@@ -60,33 +56,13 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
     let told = explain::why(state, key, None, moment.wall)?;
     let command = format!("ctl why {key}");
     let next = if told.next == explain::NOTHING_TO_DO { format!("see `ctl logs {key}`") } else { told.next };
-    let child_kills = state.tasks_of(key).find_map(|task| task.status.child_kills()).filter(|_| grade.0 == OutOfMemory);
-    let words =
-        Words { summary: format!("{key} {what}"), cause: child_kills.cloned().unwrap_or(told.cause), next, command };
+    let words = Words { summary: format!("{key} {what}"), cause: told.cause, next, command };
     Some(Condition::new(grade, key.to_string(), Some(&key.project), words))
 }
 
-/// A running update decides by itself what a failure means.
 fn crash_loop(state: &State, service: &Service, moment: &Moment) -> Option<Trouble> {
-    if service.rollout.as_ref().is_some_and(|rollout| rollout.is_running()) {
-        return None;
-    }
-    // Once told, it lasts until the crashes have stopped. Slow ones would otherwise begin and end it again and again.
-    let told = state.alerts().tracked.get(&key(&service.key)).and_then(|tracked| tracked.fired.as_ref());
-    let is_told = told.is_some_and(|alert| matches!(alert.kind, CrashLoop | OutOfMemory));
-    let looping =
-        state.tasks_of(&service.key).filter(|task| task.is_wanted() && !task.is_complete()).find_map(|task| {
-            let failures = state.alerts().failures.get(&(service.key.clone(), task.slot))?;
-            let counted = if is_told { failures.last.last() } else { failures.last.first() };
-            let (since, _) = counted.filter(|_| failures.last.len() >= FAILURES_COUNTED)?;
-            let is_looping =
-                failures.spec_hash == service.spec_hash && moment.now.since_ms(*since) <= FAILURES_WITHIN_MS;
-            is_looping.then_some(failures)
-        })?;
-    Some(match looping.last.last().is_some_and(|(_, for_memory)| *for_memory) {
-        true => ((OutOfMemory, Critical, AT_ONCE), "keeps running out of memory".to_owned()),
-        false => ((CrashLoop, Critical, AT_ONCE), "keeps crashing".to_owned()),
-    })
+    let found = crashes::loops(state, service, moment.now).next()?;
+    Some(((if found.is_for_memory { OutOfMemory } else { CrashLoop }, Critical, AT_ONCE), found.what().to_owned()))
 }
 
 fn shortage(state: &State, service: &Service) -> Option<Trouble> {

@@ -59,6 +59,13 @@ fn is_absorbed(subject: &str, conditions: &Conditions) -> bool {
     lines.any(|line| line.split(' ').next() == Some(subject))
 }
 
+/// Whether the condition of an alert that was sent has gone, also before the next step has recorded that.
+pub fn is_ending(state: &State, key: &str, conditions: &Conditions) -> bool {
+    let Some(tracked) = state.alerts().tracked.get(key).filter(|_| !conditions.contains_key(key)) else { return false };
+    let is_gone = |subject| tracked.gone_since.is_some() || !state.is_paused() && !is_absorbed(subject, conditions);
+    tracked.fired.as_ref().is_some_and(|alert| is_gone(&alert.subject))
+}
+
 /// The state of a present condition.
 pub fn state_of(state: &State, key: &str, condition: &Condition, moment: &Moment) -> AlertState {
     match state.alerts().tracked.get(key) {
