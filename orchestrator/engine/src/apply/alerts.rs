@@ -4,7 +4,7 @@
 //! An alert is marked as fired and queued for its channels by one command. So a new leader neither forgets it nor fires
 //! it again; it only repeats a delivery that its predecessor did not live to record.
 
-use proto_model::id::{ProjectName, ServiceKey, Slot};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, Slot};
 use proto_model::limits::{ALERT_CHANNELS_MAX, SILENCES_MAX};
 use proto_model::revision::Wall;
 use proto_model::states::ChannelType;
@@ -207,6 +207,15 @@ pub(super) fn accept_rollbacks(state: &mut State, name: &ProjectName) {
     let has_open = state.version >= ALERTS && state.project(name).is_some_and(|p| p.releases.iter().any(is_open));
     if has_open && let Some(project) = state.projects.get_mut(name).map(Arc::make_mut) {
         project.releases.iter_mut().filter(|release| is_open(release)).for_each(|release| release.accepted = true);
+    }
+}
+
+/// Called when a node's Docker stops or its host shuts down: the exits that this causes are no crashes. A loop that has
+/// been told of is kept, or it would get a false all-clear.
+pub(super) fn forget_failures_on(state: &mut State, node: NodeId) {
+    let untold = state.tasks_on(node).filter(|task| !state.alerts.has_told_of_crashes(&task.service));
+    for key in Vec::from_iter(untold.map(|task| (task.service.clone(), task.slot))) {
+        state.alerts.failures.remove(&key);
     }
 }
 

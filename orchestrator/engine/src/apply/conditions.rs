@@ -59,6 +59,9 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     node.conditions = conditions.clone();
     let is_engine_down = state.version >= ENGINE_LOSS && conditions.is_engine_down();
     node.engine_down_since = is_engine_down.then(|| known.engine_down_since.unwrap_or(state.clock));
+    if is_engine_down && known.engine_down_since.is_none() || node.is_shutting_down() && !known.is_shutting_down() {
+        super::alerts::forget_failures_on(state, id);
+    }
     if known.is_shutting_down() != node.is_shutting_down() {
         // Plans that count on the node are void.
         node.modified = state.revision;
