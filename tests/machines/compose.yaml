@@ -5,9 +5,11 @@ services:
     entrypoint: [/shop, hello]
     ports: ["8080:8080"]
     secrets: [password]
-    healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1:8080/"], interval: 20s, timeout: 20s, start_period: 60s}
     deploy: {replicas: 2, resources: {limits: {memory: 64M}}}
-    x-wherry: {http: {host: app.localhost, port: 8080}}
+    x-wherry:
+      http: {host: app.localhost, port: 8080}
+      # Under emulation, running a command in the container would take much of the minute that a handover has.
+      health: {http: {port: 8080, path: /}, interval: 20s, timeout: 20s, start_period: 60s, start_interval: 1s}
   # Sends back what it gets, for a connection that stays open.
   echo:
     image: ${IMAGE}

@@ -43,9 +43,9 @@ set_up() {
   cut_power 2
   power_on 2
   until_booted 2
-  within 300 "host2 is back" has 'errors: 0' ctl doctor
+  # Docker has 4 s to answer a check, which it often misses here.
+  within 300 "host2 is back" has 'errors: 0' ctl doctor -o wide
   has 'rack 1, 100% "$HOME"' ctl describe node host2
-  ctl doctor -o wide
   on 2 'systemctl start wherry-server && ! systemctl is-active --quiet wherry-server' || fail "a node has started a server"
 }
 
@@ -92,7 +92,8 @@ reboot_under_load() {
   within 600 "all tasks are ready" is_whole
   stop_load "reboot of host$1"
   has 'all tasks that can move have moved' on "$1" 'journalctl -b -1 -u wherry-agent'
-  has ping ctl exec app/echo ls /data/implied
+  # A node that is back shows its last statuses until its Docker has listed the containers, which takes a while here.
+  within 600 "the data is back" has ping ctl exec app/echo ls /data/implied
 }
 
 reboot_node() {
@@ -117,7 +118,7 @@ power_cut() {
   within 600 "all tasks are ready" is_whole
   within 120 "HTTPS on host2" is_served_by_https 2
   within 120 "top knows of the cgroup" has 'no memory cgroup' ctl top -p app --no-stream
-  has 'cgroup_enable=memory' ctl doctor
+  within 120 "doctor knows of the cgroup" has 'cgroup_enable=memory' ctl doctor
 }
 
 remove() {
