@@ -43,9 +43,9 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
 /// Between two failures a looping replica is ready, but there is still something to do.
 fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: Wall, told: Explanation) -> Explanation {
     let now = state.clock().after_ms(wall.0.saturating_sub(state.wall().0));
-    let meant = std::cell::LazyCell::new(|| slot.or_else(|| first_troubled(state, service)));
-    let is_meant = |task: &Task| meant.is_none_or(|slot| task.slot == slot);
-    let Some(found) = crashes::loops(state, service, now).find(|found| is_meant(found.task)) else { return told };
+    let mut loops = crashes::loops(state, service, now).peekable();
+    let meant = loops.peek().and_then(|_| slot.or_else(|| first_troubled(state, service)));
+    let Some(found) = loops.find(|found| meant.is_none_or(|slot| found.task.slot == slot)) else { return told };
     if super::lost::is_lost(state, found.task) || told.next.contains("`ctl ") {
         return told;
     } else if told.next != NOTHING_TO_DO {
