@@ -27,24 +27,45 @@ fn look(pid: i64, container: &str) -> io::Result<bool> {
     Ok(!container.is_empty() && read("cgroup")?.contains(container) && !read("status")?.contains("\nState:\tZ"))
 }
 
-/// An error of our own, such as too many open files, says nothing about the process.
 fn has_exited(pid: i64, container: &str) -> bool {
-    match look(pid, container) {
-        Ok(runs) => !runs,
-        Err(error) => matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::SRCH)),
-    }
+    look(pid, container).map_or_else(|error| is_absent(&error), |runs| !runs)
+}
+
+/// An error of our own, such as too many open files, says nothing about the process.
+fn is_absent(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::SRCH))
 }
 
 /// Any process of the container. It reads all of /proc.
 pub async fn find(container: &str) -> Option<i64> {
     let container = container.to_owned();
+    search(move |pid| is_in_container(pid, &container)).await
+}
+
+async fn search(matches: impl Fn(i64) -> bool + Send + 'static) -> Option<i64> {
     let search = move || {
         let entries = std::fs::read_dir("/proc").ok()?.flatten();
-        entries
-            .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-            .find(|pid| is_in_container(*pid, &container))
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).find(|pid| matches(*pid))
     };
     tokio::task::spawn_blocking(search).await.ok().flatten()
+}
+
+/// Whether a process that Docker shows as running has exited before it could be watched. Its absence proves that only
+/// if Docker runs in our namespaces, which its bridge and its daemon show.
+pub async fn has_exited_unseen(pid: i64, container: &str, bridge: &str) -> bool {
+    let is_gone = match std::fs::read(format!("/proc/{pid}/status")) {
+        Ok(status) => String::from_utf8_lossy(&status).contains("\nState:\tZ"),
+        Err(error) => is_absent(&error),
+    };
+    let is_daemon = |pid| std::fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"dockerd\n");
+    is_gone && is_interface(bridge) && search(is_daemon).await.is_some() && find(container).await.is_none()
+}
+
+/// Whether the interface exists in the agent's network namespace, as the bridge must for DNS to listen on it.
+pub fn is_interface(name: &str) -> bool {
+    // If the list is unreadable, assume that the interface exists.
+    let Ok(table) = std::fs::read_to_string("/proc/thread-self/net/dev") else { return true };
+    table.lines().any(|line| line.split(':').next().is_some_and(|found| found.trim() == name))
 }
 
 pub async fn until_exit(pid: i64, container: &str) {

@@ -30,6 +30,7 @@ impl ExitWatchers {
         memory: &Memory,
         observed: &Observed,
         searches: bool,
+        bridge: Option<&str>,
         events: &mpsc::UnboundedSender<Event>,
     ) {
         let mut before = std::mem::take(&mut self.0);
@@ -40,23 +41,26 @@ impl ExitWatchers {
                 _ => continue,
             };
             let key = (*id, task.status.container_id.clone(), pid);
-            let start = || AbortOnDropHandle::new(tokio::spawn(watch(key.clone(), events.clone())));
+            let start =
+                || AbortOnDropHandle::new(tokio::spawn(watch(key.clone(), bridge.map(str::to_owned), events.clone())));
             let watcher = before.remove(&key).unwrap_or_else(start);
             self.0.insert(key, watcher);
         }
     }
 }
 
-async fn watch((task, container, pid): Watched, events: mpsc::UnboundedSender<Event>) {
+async fn watch((task, container, pid): Watched, bridge: Option<String>, events: mpsc::UnboundedSender<Event>) {
     let tell = |exists| drop(events.send(Event::Process { task, container: container.clone(), pid, exists }));
     match pid {
         Some(pid) => {
-            // Docker's word counts if /proc does not show the process: the agent may be in another PID namespace.
             tell(true);
-            if !processes::is_in_container(pid, &container) {
-                return;
+            match bridge {
+                _ if processes::is_in_container(pid, &container) => processes::until_exit(pid, &container).await,
+                // A busy Docker shows a container as running for seconds after a crash at its start.
+                Some(bridge) if processes::has_exited_unseen(pid, &container, &bridge).await => {}
+                // Docker's word counts: the agent may be in another PID namespace.
+                _ => return,
             }
-            processes::until_exit(pid, &container).await;
         }
         None => {
             while let Some(pid) = processes::find(&container).await {
@@ -66,4 +70,32 @@ async fn watch((task, container, pid): Watched, events: mpsc::UnboundedSender<Ev
     }
     tokio::time::sleep(DOCKER_TELLS_WITHIN).await;
     tell(false);
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::process::Command;
+
+    use super::*;
+
+    async fn told(pid: u32, bridge: &str) -> Vec<bool> {
+        let (events, mut received) = mpsc::unbounded_channel();
+        watch((TaskId(1), "c0".repeat(32), Some(pid.into())), Some(bridge.to_owned()), events).await;
+        let events = std::iter::from_fn(|| received.try_recv().ok());
+        events.map(|event| matches!(event, Event::Process { exists: true, .. })).collect()
+    }
+
+    #[tokio::test]
+    async fn a_process_that_ended_before_it_was_watched_is_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("/bin/sh", dir.path().join("dockerd")).unwrap();
+        let mut daemon = Command::new(dir.path().join("dockerd"));
+        let _daemon = daemon.stdin(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let mut crashed = Command::new("true").spawn().unwrap();
+        let pid = crashed.id().unwrap();
+        crashed.wait().await.unwrap();
+        assert_eq!(told(pid, "lo").await, [true, false]);
+        assert_eq!(told(pid, "elsewhere").await, [true], "Docker is on another machine");
+        assert_eq!(told(std::process::id(), "lo").await, [true], "the number means another process here");
+    }
 }

@@ -391,7 +391,9 @@ impl Worker {
         }
         self.probes.follow(&set, &self.memory, self.now());
         let is_real = self.parts.runtime.access().is_some();
-        self.exits.follow(&self.memory, &self.observed, is_real && !self.engine_problem.is_empty(), &self.events);
+        let (searches, bridge) =
+            (is_real && !self.engine_problem.is_empty(), self.bridge.as_deref().filter(|_| is_real));
+        self.exits.follow(&self.memory, &self.observed, searches, bridge, &self.events);
         self.drop_files(&set);
         self.write_if_due();
     }

@@ -290,10 +290,13 @@ impl Judge {
         self.ready_since.get(&incarnation(task)).map_or(0, |since| now_ms.saturating_sub(*since))
     }
 
-    /// How long the task has run. Also uses ctl's own clock, since a snapshot's time advances only with changes.
+    /// How long the task is known to have run. The time that ctl has waited for its first report does not count: a
+    /// host that reports a start late reports the exit late, too.
     fn ran_ms(&self, task: &v1::Task, at_unix_ms: u64, now_ms: u64) -> u64 {
         let started = task.status.as_ref().and_then(|s| s.started_at_unix_ms);
-        started.map_or(0, |started| at_unix_ms.saturating_sub(started)).max(self.seen_ms(task, now_ms))
+        let age_ms = started.map_or(0, |started| at_unix_ms.saturating_sub(started));
+        let waited_ms = self.ready_since.get(&incarnation(task)).copied().unwrap_or(0);
+        age_ms.saturating_sub(waited_ms).max(self.seen_ms(task, now_ms))
     }
 
     fn all_settled(&self, snapshot: &v1::Snapshot, now_ms: u64) -> bool {

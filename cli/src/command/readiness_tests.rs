@@ -99,6 +99,16 @@ fn without_a_check_a_task_must_run_for_a_moment() {
 }
 
 #[test]
+fn a_start_that_is_reported_late_proves_nothing() {
+    let late = with(task(1, "shop/web.1", "ready"), |_, status| status.started_at_unix_ms = Some(NOW - 2_000));
+    let snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![late]);
+    let mut assess = Judge::new(goal(&[("web", 1)]));
+    assert_eq!(assess.assess(&snapshot, 3_000), Verdict::Wait);
+    assert_eq!(assess.assess(&snapshot, 3_000 + SETTLE_MS), Verdict::Done);
+    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 10), Verdict::Done, "it ran before the change");
+}
+
+#[test]
 fn no_replicas_means_no_tasks() {
     let mut assess = Judge::new(goal(&[("web", 0)]));
     let stopping = shop(vec![service("shop/web", "running", 0, 0)], vec![task(1, "shop/web.1", "stopping")]);

@@ -4,6 +4,7 @@ use super::super::translate::{self, BRIDGE_NAME_OPTION, WantedVolume};
 use super::super::{CreateRequest, Identity, RuntimeError};
 use super::failure::Object;
 use super::{DockerRuntime, gone_is_fine};
+use crate::processes::is_interface;
 use bollard::models::{
     EndpointIpamConfig, EndpointResource, EndpointSettings, NetworkConnectRequest, NetworkDisconnectRequest,
     NetworkInspect,
@@ -201,13 +202,6 @@ impl DockerRuntime {
             .await,
         )
     }
-}
-
-/// Whether the interface exists in the agent's network namespace, as the bridge must for DNS to listen on it.
-fn is_interface(name: &str) -> bool {
-    // If the list is unreadable, assume that the interface exists.
-    let Ok(table) = std::fs::read_to_string("/proc/thread-self/net/dev") else { return true };
-    table.lines().any(|line| line.split(':').next().is_some_and(|found| found.trim() == name))
 }
 
 /// Checks that an existing network matches the one we would create, and returns its bridge name.
