@@ -16,6 +16,7 @@ use crate::not_leader::not_leading;
 
 /// Several heartbeat intervals: every live follower responds within this time.
 const COUNTED_AFTER: Duration = Duration::from_millis(700);
+const COUNTS_MAX: u32 = 5;
 
 /// One line of `ctl get servers`.
 fn line(raft: &crate::raft::RaftMetrics, leads: bool, id: ServerId) -> v1::Server {
@@ -140,11 +141,7 @@ impl Api {
         call: &CallContext,
         request: v1::RemoveServerRequest,
     ) -> Result<v1::ChangeResponse, Status> {
-        // Count only voters that responded after this request arrived, in case one has just failed.
-        tokio::time::sleep(COUNTED_AFTER).await;
-        let (state, _) = self.seen_by_leader()?;
-        let seen = view_within(&self.raft, &state, COUNTED_AFTER);
-        let id = named(&state, &request.server)?;
+        let (id, seen) = self.count_without(&request.server).await?;
         let mut left = seen.voters();
         if left.remove(&id) {
             if left.is_empty() {
@@ -170,6 +167,22 @@ impl Api {
             };
         }
         changes::changed(&self.change(call, request.request, Command::RemoveServer { id }).await?)
+    }
+
+    /// Finds a server, and which of the others answer. Only answers since the call count, in case a voter has just
+    /// failed. If too few are there, it counts again: one may merely be busy.
+    async fn count_without(&self, server: &str) -> Result<(ServerId, View), Status> {
+        let mut counts = 0;
+        loop {
+            tokio::time::sleep(COUNTED_AFTER).await;
+            counts += 1;
+            let (state, _) = self.seen_by_leader()?;
+            let (id, seen) = (named(&state, server)?, view_within(&self.raft, &state, COUNTED_AFTER));
+            let mut left = seen.voters();
+            if !left.remove(&id) || left.is_empty() || seen.could_decide(&left) || counts == COUNTS_MAX {
+                return Ok((id, seen));
+            }
+        }
     }
 
     fn seen_by_leader(&self) -> Result<(std::sync::Arc<State>, View), Status> {
