@@ -13,6 +13,7 @@ use crate::manifest_loader;
 use crate::name::thing::Thing;
 use crate::name::{self, Scope, full};
 use crate::output::json;
+use crate::output::port_runs::runs;
 use crate::output::size::bytes;
 use crate::output::style::{BOLD, DIM, of_state, paint};
 use crate::output::table::{Table, one_line};
@@ -244,11 +245,11 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
                 format!("release {} {}, {done} of {slots} slots done{cause}", rollout.release, rollout.state),
             );
         }
-        let port = |p: &v1::PublishedPort| match p.problem.as_str() {
-            "" => views::port_text(p),
-            problem => format!("{}: {problem}", views::port_text(p)),
+        let port = |(p, more): (&v1::PublishedPort, u32)| match p.problem.as_str() {
+            "" => views::port_text(p, more),
+            problem => format!("{}: {problem}", views::port_text(p, more)),
         };
-        page.field("Ports", service.ports.iter().map(port).collect::<Vec<_>>().join("\n"));
+        page.field("Ports", runs(&service.ports).into_iter().map(port).collect::<Vec<_>>().join("\n"));
         let labels: BTreeMap<&String, &String> = service.labels.iter().collect();
         page.field("Labels", labels.iter().map(|(k, v)| one_line(&format!("{k}={v}"))).collect::<Vec<_>>().join("\n"));
         page.field("Names", format!("{0}, {0}.{1}, {0}.{1}.svc.cluster.local", key.service, key.project));

@@ -5,6 +5,7 @@
 pub mod findings;
 pub mod json;
 pub mod plan;
+pub mod port_runs;
 pub mod progress;
 pub mod size;
 pub mod style;

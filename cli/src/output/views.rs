@@ -9,6 +9,7 @@ use proto::states::ServiceState;
 use proto::task_state::{Health, Phase};
 use proto::v1;
 
+use super::port_runs::{range_text, runs};
 use super::size::bytes;
 use super::style;
 use super::table::{Cell, Table, one_line};
@@ -29,8 +30,8 @@ pub fn health_word(health: v1::Health) -> &'static str {
     Health::try_from(health).unwrap_or_default().as_str()
 }
 
-/// `8080->80`, `127.0.0.1:8080->80`, `8053->53/udp`, `8080!->80` when it is not bound.
-pub fn port_text(port: &v1::PublishedPort) -> String {
+/// `8080->80`, `127.0.0.1:8080->80`, `8053->53/udp`, `8080!->80` when it is not bound. `more` ports follow it in a range.
+pub fn port_text(port: &v1::PublishedPort, more: u32) -> String {
     let spec = port.port.clone().unwrap_or_default();
     let host = spec.host_ip.as_ref().map_or(String::new(), |ip| match ip.contains(':') {
         true => format!("[{ip}]:"),
@@ -42,11 +43,11 @@ pub fn port_text(port: &v1::PublishedPort) -> String {
         (bound, _) => (bound, ""),
     };
     let protocol = if spec.protocol() == v1::Protocol::Udp { "/udp" } else { "" };
-    format!("{host}{number}{mark}->{}{protocol}", spec.target)
+    format!("{host}{}{mark}->{}{protocol}", range_text(number, more), range_text(spec.target, more))
 }
 
 fn ports_text(service: &v1::Service) -> String {
-    let mut texts: Vec<String> = service.ports.iter().map(port_text).collect();
+    let mut texts: Vec<String> = runs(&service.ports).into_iter().map(|(port, more)| port_text(port, more)).collect();
     texts.sort();
     texts.dedup();
     texts.join(", ")
@@ -312,7 +313,7 @@ pub fn urls(snapshot: &v1::Snapshot, is_local: bool) -> Vec<(String, String)> {
     let mut urls = Vec::new();
     for service in &snapshot.services {
         let name = service.key.clone().unwrap_or_default().service;
-        for port in service.ports.iter().filter(|p| p.bound != 0) {
+        for (port, more) in runs(&service.ports).into_iter().filter(|(port, _)| port.bound != 0) {
             let spec = port.port.clone().unwrap_or_default();
             let host = match spec.host_ip.as_deref() {
                 Some("127.0.0.1" | "::1") => "localhost".to_owned(),
@@ -321,7 +322,8 @@ pub fn urls(snapshot: &v1::Snapshot, is_local: bool) -> Vec<(String, String)> {
                 Some(ip) => ip.to_owned(),
             };
             let address = match (spec.protocol(), spec.target) {
-                (v1::Protocol::Udp, _) => format!("{host}:{}/udp", port.bound),
+                (v1::Protocol::Udp, _) => format!("{host}:{}/udp", range_text(port.bound, more)),
+                _ if more > 0 => format!("{host}:{}", range_text(port.bound, more)),
                 (_, target) if NOT_HTTP.contains(&target) => format!("{host}:{}", port.bound),
                 (_, 443 | 8443) => format!("https://{host}:{}", port.bound),
                 _ if port.bound == 80 => format!("http://{host}"),

@@ -355,7 +355,7 @@ impl From<&v1::PublishedPort> for Port {
             host_ip: spec.host_ip,
             node: p.node.clone(),
             problem: p.problem.clone(),
-            text: port_text(p),
+            text: port_text(p, 0),
         }
     }
 }
