@@ -2,7 +2,9 @@
 //!
 //! They do not identify the node; the node id does.
 
+use proto::host_routes::is_for_containers;
 use proto::id::NodeId;
+use proto::limits::NODE_ADDRESSES_MAX;
 use proto::node::{FEATURE_ENCRYPT, FEATURE_OVERLAY, FEATURE_PREPARE, FEATURE_SERVER_HOST, FEATURE_VOLUMES, NodeInfo};
 use proto::overlay::{WIREGUARD_PORT, WireguardInfo, WireguardKey};
 use proto::ranges::Cidr;
@@ -22,6 +24,7 @@ pub struct Advertised {
     /// A server runs on this host.
     pub is_server_host: bool,
     pub routes: Vec<Cidr>,
+    pub other_addresses: Vec<Ipv4Addr>,
 }
 
 /// While Docker is unreachable (`engine` is `None`), the engine version is empty and capacity comes from the host.
@@ -46,6 +49,7 @@ pub fn fingerprint(
         labels: labels.clone(),
         features: features(engine, advertised),
         routes: advertised.routes.clone(),
+        other_addresses: advertised.other_addresses.clone(),
         wireguard: advertised.wireguard_key.map(|public_key| WireguardInfo { public_key, port }),
     }
 }
@@ -54,6 +58,7 @@ pub fn fingerprint(
 fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<String> {
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
     features.insert(proto::node::FEATURE_FENCE.to_owned());
+    features.insert(proto::node::FEATURE_GATEWAY_BUDGET.to_owned());
     // The first hello comes before Docker's answer. Without this, images and paths would not be shipped meanwhile.
     features.insert(proto::needs::Ability::Artifacts.feature().to_owned());
     features.extend([FEATURE_PREPARE, FEATURE_OVERLAY, FEATURE_VOLUMES].map(str::to_owned));
@@ -80,6 +85,16 @@ pub fn address_towards(servers: &[String]) -> Option<Ipv4Addr> {
         Some(*local.ip()).filter(|address| !address.is_loopback())
     };
     servers.iter().map(String::as_str).chain(["198.51.100.1:9"]).find_map(source)
+}
+
+/// This host's addresses besides `first`, except those on loopback and on containers' networks.
+pub fn other_addresses(first: Option<Ipv4Addr>) -> Vec<Ipv4Addr> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten().filter(|one| !is_for_containers(&one.interface_name));
+    let all = BTreeSet::from_iter(all.filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip())));
+    all.into_iter()
+        .filter(|address| !address.is_loopback() && Some(*address) != first)
+        .take(NODE_ADDRESSES_MAX)
+        .collect()
 }
 
 #[cfg(test)]

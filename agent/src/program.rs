@@ -21,6 +21,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     if agent_dataplane::program::is_called() {
         return agent_dataplane::program::main(words);
     }
+    proto::panics::abort_except_on(None);
     let config = Config::from(Args::parse_from(words));
     proto::journal::open("info");
     proto::open_files::raise_limit();

@@ -57,6 +57,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     if dev::dataplane::is_called() {
         return dev::dataplane::main(words);
     }
+    proto::panics::abort_except_on(None);
     if let Some(shell) = std::env::var_os(complete::SHELL_VARIABLE).filter(|shell| !shell.is_empty()) {
         return complete(&shell.to_string_lossy(), &words);
     }

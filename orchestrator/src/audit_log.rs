@@ -71,7 +71,7 @@ mod tests {
             number: 7,
             revision: Revision(9),
             at: Wall(0),
-            by: Asker { who: "operator/ada".to_owned(), from: "192.0.2.7:40001".to_owned() },
+            by: Asker { who: "operator/ada".to_owned(), from: "192.0.2.7:40001".to_owned(), project: None },
             call: "ScaleService".to_owned(),
             project: "shop".to_owned(),
             object: "service/web".to_owned(),

@@ -16,13 +16,16 @@ pub fn used() -> std::io::Result<Vec<Cidr>> {
 /// obstacle to the same addresses in the cluster.
 pub fn beyond_containers() -> Vec<Cidr> {
     let table = std::fs::read_to_string(TABLE).unwrap_or_default();
-    let is_of_containers =
-        |line: &&str| ["docker", "br-", "wh-", "wx-", "ww-"].iter().any(|prefix| line.starts_with(prefix));
     // A VPN replaces the default route by two halves.
-    let mut nets = parse(&Vec::from_iter(table.lines().filter(|line| !is_of_containers(line))).join("\n"));
+    let mut nets = parse(&Vec::from_iter(table.lines().filter(|line| !is_for_containers(line))).join("\n"));
     nets.retain(|net| net.prefix() >= 8);
     nets.truncate(crate::limits::NODE_ROUTES_MAX);
     nets
+}
+
+/// Whether the text begins with the name of a bridge or tunnel of Docker's or ours.
+pub fn is_for_containers(interface: &str) -> bool {
+    ["docker", "br-", "wh-", "wx-", "ww-"].iter().any(|prefix| interface.starts_with(prefix))
 }
 
 /// Lines of `Iface Destination Gateway Flags RefCnt Use Metric Mask ...`, addresses in hexadecimal, lowest byte first.

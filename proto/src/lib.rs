@@ -9,6 +9,7 @@ pub mod journal;
 pub mod log_lines;
 #[cfg(target_os = "linux")]
 pub mod open_files;
+pub mod panics;
 pub mod peer;
 mod previous_logs;
 mod redacted;

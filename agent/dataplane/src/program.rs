@@ -62,6 +62,8 @@ pub fn is_called() -> bool {
 
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let args = DataplaneArgs::parse_from(words);
+    // A request that the gateway cannot cope with must not take names and published ports down.
+    proto::panics::abort_except_on(Some(gateway::THREAD_NAME));
     if let Some(device) = &args.wireguard {
         return crate::process::exit_code(wireguard::run(device));
     }

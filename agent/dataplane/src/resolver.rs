@@ -1,6 +1,6 @@
 //! Runs the DNS server on the bridge's address, and moves it if that address changes. Driven by the data plane.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,6 +73,10 @@ impl Resolver {
 }
 
 fn own_servers(plan: &NetworkPlan) -> OwnServers {
-    let servers = |task: &LocalTask| task.resolvers.iter().map(|ip| SocketAddr::new(*ip, dns::PORT)).collect();
+    let servers = |task: &LocalTask| {
+        // As under Docker, `dns: [127.0.0.1]` means a server in the container itself.
+        let meant = |ip: &IpAddr| if *ip == Ipv4Addr::LOCALHOST { task.address.into() } else { *ip };
+        task.resolvers.iter().map(|ip| SocketAddr::new(meant(ip), dns::PORT)).collect()
+    };
     plan.tasks.values().filter(|t| !t.resolvers.is_empty()).map(|task| (task.address.into(), servers(task))).collect()
 }

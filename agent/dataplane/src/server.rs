@@ -136,7 +136,11 @@ impl Rules {
         }
         self.status.warning = done.overlay_problem.clone().or_else(|| self.overlap.clone()).unwrap_or_default();
         let ipv6 = plan.interfaces.iter().flatten().filter(|(_, i)| i.ipv6).map(|(at, i)| (*at, i.pid)).collect();
-        let path = ReturnPath { containers: plan.containers(), bridge_index: done.bridge_index, ipv6 };
+        let others = plan.table.nodes.iter().filter(|node| node.id != plan.node);
+        let hosts = others
+            .flat_map(|node| node.address.iter().chain(&node.other_addresses).map(|at| (*at, node.network.cidr())));
+        let path =
+            ReturnPath { containers: plan.containers(), bridge_index: done.bridge_index, ipv6, hosts: hosts.collect() };
         publish(&self.return_path, Some(path));
     }
 }

@@ -39,8 +39,9 @@ impl ClientStream {
             if let Some(decision) = decide(&self.read_ahead) {
                 return Ok(decision);
             }
-            let (socket, _) = self.socket.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+            let (socket, permit) = self.socket.as_mut().ok_or(io::ErrorKind::NotConnected)?;
             self.read_ahead.reserve(2_048);
+            permit.share.charge(self.read_ahead.capacity());
             if self.read_ahead.len() > HEAD_MAX_BYTES || socket.read_buf(&mut self.read_ahead).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -100,7 +101,10 @@ impl Drop for ClientStream {
 impl AsyncRead for ClientStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.read_ahead.is_empty() {
-            return self.socket()?.poll_read(cx, buf);
+            let (socket, permit) = self.socket.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+            let (before, read) = (buf.filled().len(), Pin::new(socket).poll_read(cx, buf));
+            permit.share.charge(buf.filled().len() - before);
+            return read;
         }
         let bytes = std::mem::take(&mut self.read_ahead);
         let (now, later) = bytes.split_at(bytes.len().min(buf.remaining()));

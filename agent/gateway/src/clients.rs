@@ -11,6 +11,7 @@ use crate::access_log::AccessLog;
 use crate::config::Entrypoint;
 use crate::headers::header_value;
 use crate::limits::OpenConnections;
+use crate::memory::Share;
 use crate::metrics::RequestMetrics;
 
 /// What all connections share.
@@ -37,6 +38,7 @@ pub struct ClientConnection {
     pub entrypoint: Entrypoint,
     pub peer: SocketAddr,
     pub peer_header: HeaderValue,
+    pub share: Arc<Share>,
     pub in_flight: AtomicU64,
     /// Grows with every request and every part of a body.
     pub progress: AtomicU64,
@@ -45,9 +47,9 @@ pub struct ClientConnection {
 }
 
 impl ClientConnection {
-    pub fn new(traffic: Arc<Traffic>, entrypoint: Entrypoint, peer: SocketAddr) -> ClientConnection {
+    pub fn new(traffic: Arc<Traffic>, entrypoint: Entrypoint, peer: SocketAddr, share: Arc<Share>) -> ClientConnection {
         let (in_flight, progress, idle_timeout_s) = Default::default();
         let peer_header = header_value(peer.ip().to_string());
-        ClientConnection { traffic, entrypoint, peer, peer_header, in_flight, progress, idle_timeout_s }
+        ClientConnection { traffic, entrypoint, peer, peer_header, share, in_flight, progress, idle_timeout_s }
     }
 }

@@ -43,6 +43,7 @@ pub async fn serve(
     permit: Permit,
 ) -> io::Result<()> {
     let (entrypoint, deadline, table) = (permit.entrypoint, Instant::now() + HEAD_WITHIN, frontend.table.get());
+    let share = Arc::clone(&permit.share);
     let mut stream = ClientStream::new(socket, permit);
     if table.config.settings.proxy_protocol && table.trusts(peer.ip()) {
         peer = timeout_at(deadline, stream.proxied_client()).await??.unwrap_or(peer);
@@ -57,7 +58,7 @@ pub async fn serve(
         }
     }
     drop(table);
-    let client = Arc::new(ClientConnection::new(Arc::clone(&frontend.traffic), entrypoint, peer));
+    let client = Arc::new(ClientConnection::new(Arc::clone(&frontend.traffic), entrypoint, peer, share));
     match entrypoint {
         Entrypoint::Https => Box::pin(serve_tls(&frontend, client, stream, deadline)).await?,
         Entrypoint::Http => {
@@ -113,7 +114,8 @@ async fn serve_http(
         supervise(&client, true, Box::pin(builder.serve_connection(stream, service)), |c| c.graceful_shutdown()).await;
     } else {
         let mut builder = http1::Builder::new();
-        builder.max_buf_size(BUFFER_BYTES).header_read_timeout(None);
+        // Old devices compare the names of headers exactly.
+        builder.max_buf_size(BUFFER_BYTES).header_read_timeout(None).title_case_headers(true);
         let connection = Box::pin(builder.serve_connection(stream, service).with_upgrades());
         supervise(&client, false, connection, |c| c.graceful_shutdown()).await;
     }

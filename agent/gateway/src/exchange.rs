@@ -25,6 +25,7 @@ use crate::request::{self, Origin};
 use crate::request_body::RequestBody;
 use crate::response_body::ResponseBody;
 use crate::table::{RouteTable, ServedRoute};
+use crate::upstream::Protocol;
 
 pub async fn answer(
     client: Arc<ClientConnection>,
@@ -55,7 +56,9 @@ async fn respond(
 ) -> Result<Response<Content>, ErrorPage> {
     let (host, client) = (&request::normalize(head)?, &record.client);
     let peer = Origin { client: client.peer.ip(), is_https: client.entrypoint == Entrypoint::Https };
-    let origin = request::set_forwarded(&mut head.headers, peer, &client.peer_header, |address| table.trusts(address));
+    let (settings, trusts) = (&table.config.settings, |address| table.trusts(address));
+    let origin =
+        request::set_forwarded(&mut head.headers, peer, &client.peer_header, trusts, &settings.trusted_headers);
     if let Some(entry) = &mut record.entry {
         (entry.client, entry.host) = (origin.client, host.clone());
     }
@@ -65,8 +68,11 @@ async fn respond(
         return Ok(own_response::text(StatusCode::OK, challenge.key_authorization.clone()));
     }
     let route = choose_route(table, head, host, origin)?;
-    let settings = &table.config.settings;
-    let mut request = RoutedRequest { head, host, origin, settings, body_max: u64::MAX, accepts_gzip: false };
+    if route.config.route.forward_auths().next().is_some() {
+        request::forget_claimed_url(&mut head.headers, origin);
+    }
+    let mut request =
+        RoutedRequest { head, host, origin, settings, body_max: u64::MAX, accepts_gzip: false, cookies: Vec::new() };
     if !origin.is_https && matches!(route.config.route.scheme, RouteScheme::Https | RouteScheme::Passthrough) {
         return Ok(request.redirect_to_https(true));
     }
@@ -85,6 +91,7 @@ async fn respond(
             None => passed += 1,
         }
     };
+    request.pass_cookies(response.headers_mut());
     route.steps[..passed].iter().rev().for_each(|step| step.after(&request, &mut response));
     Ok(response)
 }
@@ -137,7 +144,7 @@ async fn to_service(
     record.upload = body.upload();
     let forwarding = Forwarding {
         upstream: &route.upstream,
-        http2: (config.h2c || is_grpc) && upgrade.is_none(),
+        protocol: Protocol { http2: (config.h2c || is_grpc) && upgrade.is_none(), tls: config.backend_tls },
         idle_timeout: route.idle_timeout,
         sticky: config.sticky_cookie.as_deref().map(|cookie| (cookie, request.origin.is_https)),
     };
@@ -146,7 +153,8 @@ async fn to_service(
         entry.task = Some(lease.backend.address);
     }
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        tokio::spawn(tunnel(upgrade.ok_or(ErrorPage::BAD_ANSWER)?, hyper::upgrade::on(&mut response)));
+        let tunnel = tokio::spawn(tunnel(upgrade.ok_or(ErrorPage::BAD_ANSWER)?, hyper::upgrade::on(&mut response)));
+        record.client.share.is_held_by(tunnel.abort_handle());
     }
     Ok(response)
 }

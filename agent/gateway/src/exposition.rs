@@ -15,6 +15,7 @@ pub fn text(traffic: &Traffic, table: &RouteTable) -> String {
     for (name, count) in [
         ("traefik_config_reloads_total", table.generation),
         ("wherry_gateway_refused_connections_total", traffic.open.refused.load(Relaxed) as u64),
+        ("wherry_gateway_shed_connections_total", traffic.open.memory.closed.load(Relaxed)),
         ("wherry_gateway_dropped_log_lines_total", traffic.access_log.dropped()),
     ] {
         page.family(name, Kind::Counter, "").sample(&Labels::default(), count);

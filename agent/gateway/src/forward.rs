@@ -18,7 +18,7 @@ use crate::headers::{has_unknown_coding, header_value, remove_hop_by_hop};
 use crate::request::target;
 use crate::request_body::{RequestBody, Upload};
 use crate::stall::Stall;
-use crate::upstream::{Backend, Lease, Sender, Upstream};
+use crate::upstream::{Backend, HttpSender, Lease, Protocol, Sender, Upstream};
 
 /// A request that crashes its task must not be given to all of them.
 const SENDS_MAX: usize = 3;
@@ -30,7 +30,7 @@ const LOST_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Forwarding<'a> {
     pub upstream: &'a Upstream,
-    pub http2: bool,
+    pub protocol: Protocol,
     pub idle_timeout: Duration,
     /// The cookie's name, and whether it is for HTTPS only.
     pub sticky: Option<(&'a str, bool)>,
@@ -50,10 +50,10 @@ pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> 
     loop {
         let backend = search.next(how.upstream, sticky).await?;
         // Where one idle connection was dead, others may be.
-        let mut sender = if sends == 0 { backend.idle_connection(how.http2, can_repeat) } else { None };
+        let mut sender = if sends == 0 { backend.idle_connection(how.protocol, can_repeat) } else { None };
         let is_new = sender.is_none();
         if is_new {
-            sender = Box::pin(backend.new_connection(how.http2)).await;
+            sender = Box::pin(backend.new_connection(how.protocol)).await;
         }
         let Some(mut sender) = sender else { continue };
         sends += 1;
@@ -119,21 +119,34 @@ async fn send_once(sender: &mut Sender, head: &Parts, body: RequestBody) -> Resu
     (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) =
         (head.method.clone(), head.uri.clone(), head.headers.clone());
     // The length is stated anew from the body itself, so the task cannot see another end than the gateway did.
-    let (length, headers) = (request.body().size_hint().exact(), request.headers_mut());
-    headers.remove(EXPECT);
+    let length = request.body().size_hint().exact();
+    let expects =
+        request.headers_mut().remove(EXPECT).filter(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
+    if let (Some(expects), HttpSender::Http1(_), false) = (expects, &sender.http, length == Some(0)) {
+        // The client is told to go on when its body is first asked for. Until then the task can refuse it.
+        let go_on = request.body_mut().hold_back();
+        hyper::ext::on_informational(&mut request, move |answer| {
+            if answer.status() == StatusCode::CONTINUE {
+                go_on.cancel();
+            }
+        });
+        request.headers_mut().insert(EXPECT, expects);
+    }
+    let headers = request.headers_mut();
     if let (Some(_), Some(length)) = (headers.remove(CONTENT_LENGTH), length) {
         headers.insert(CONTENT_LENGTH, length.into());
     }
-    let answer = match sender {
-        Sender::Http1(sender) => {
+    let scheme = if sender.tls { "https" } else { "http" };
+    let answer = match &mut sender.http {
+        HttpSender::Http1(sender) => {
             if length.is_none() {
                 headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
             }
             sender.try_send_request(request).await
         }
-        Sender::Http2(sender) => {
+        HttpSender::Http2(sender) => {
             let host = headers.remove(HOST).unwrap_or(HeaderValue::from_static("localhost"));
-            let uri = Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(target(head)).build();
+            let uri = Uri::builder().scheme(scheme).authority(host.as_bytes()).path_and_query(target(head)).build();
             *request.uri_mut() = uri.map_err(|_| Failure::Final(ErrorPage::BAD_PATH))?;
             sender.try_send_request(request).await
         }

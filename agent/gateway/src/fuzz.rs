@@ -73,10 +73,18 @@ fn parse(bytes: &[u8]) -> Option<Parts> {
 async fn forwarded(table: &RouteTable, head: &mut Parts, is_trusted: bool) -> Option<()> {
     let (host, peer) =
         (&request::normalize(head).ok()?, Origin { client: IpAddr::from([10, 0, 0, 2]), is_https: true });
-    let origin = request::set_forwarded(&mut head.headers, peer, &HeaderValue::from_static("peer"), |_| is_trusted);
+    let origin =
+        request::set_forwarded(&mut head.headers, peer, &HeaderValue::from_static("peer"), |_| is_trusted, &[]);
     let route = choose_route(table, head, host, origin).ok().filter(|route| route.config.route.name == "open")?;
-    let mut request =
-        RoutedRequest { head, host, origin, settings: &table.config.settings, body_max: 0, accepts_gzip: false };
+    let mut request = RoutedRequest {
+        head,
+        host,
+        origin,
+        settings: &table.config.settings,
+        body_max: 0,
+        accepts_gzip: false,
+        cookies: Vec::new(),
+    };
     for step in &route.steps {
         step.before(&mut request).await.is_none().then_some(())?;
     }

@@ -8,17 +8,19 @@
 //! # Layers
 //! From the top down. A module imports only those that are named after it.
 //! 1. Serving: `server`, `exposition`, `connection`, `client_stream`, `tls`, `exchange`, `response_body`, `record`.
-//! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `own_response`.
-//! 3. Tasks: `forward`, `content`, `upstream`, `request_body`.
+//! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
+//!    `own_response`.
+//! 3. Tasks: `forward`, `content`, `upstream`, `backend_tls`, `request_body`.
 //! 4. Counting: `clients`, `access_log`, `metrics`.
 //! 5. Protocols: `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
-//! 6. Basics: `limits`, `stall`, `workers`, `config`, `lock`.
+//! 6. Basics: `limits`, `memory`, `stall`, `workers`, `config`, `lock`.
 //!
 //! # Guarantees
 //! A change of routes closes no client's connection. Once [`Gateway::update`] returns, no request begins at an endpoint
 //! that was taken out. A request that may have reached a task is sent again only if it is idempotent and has no body.
 
 mod access_log;
+mod backend_tls;
 mod basic_auth;
 mod certificate;
 mod client_stream;
@@ -37,6 +39,7 @@ mod fuzz;
 mod headers;
 mod limits;
 mod lock;
+mod memory;
 mod metrics;
 mod middleware;
 mod own_response;
@@ -46,6 +49,7 @@ mod record;
 mod request;
 mod request_body;
 mod response_body;
+mod rewrite;
 mod server;
 mod stall;
 mod table;
@@ -56,3 +60,4 @@ mod workers;
 
 pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig};
 pub use server::{Gateway, Listening};
+pub use workers::THREAD_NAME;

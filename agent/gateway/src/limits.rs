@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::config::Entrypoint;
 use crate::lock::locked;
+use crate::memory::{MemoryBudget, Share};
 use crate::workers::{WORKERS_MAX, current};
 
 const CONNECTIONS_MAX: usize = 16_384;
@@ -41,6 +42,7 @@ pub struct OpenConnections {
     by_worker: [AtomicUsize; WORKERS_MAX],
     by_client: Mutex<HashMap<IpAddr, usize>>,
     pub refused: AtomicUsize,
+    pub memory: Arc<MemoryBudget>,
 }
 
 /// Counts one connection until it is dropped.
@@ -50,6 +52,7 @@ pub struct Permit {
     client: IpAddr,
     pub entrypoint: Entrypoint,
     pub worker: usize,
+    pub share: Arc<Share>,
 }
 
 impl OpenConnections {
@@ -77,7 +80,8 @@ impl OpenConnections {
         *by_client.entry(client).or_default() += 1;
         self.by_worker[worker].fetch_add(1, Relaxed);
         self.by_entrypoint[entrypoint as usize].fetch_add(1, Relaxed);
-        Some(Permit { open: Arc::clone(self), client, entrypoint, worker })
+        let share = Arc::new(self.memory.share(client, is_trusted));
+        Some(Permit { open: Arc::clone(self), client, entrypoint, worker, share })
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::{CONNECTION, CONTENT_LENGTH, HOST, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, HOST, SET_COOKIE, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
 use ipnet::IpNet;
@@ -24,7 +24,8 @@ use crate::own_response::{EarlyResponse, redirect, too_many_requests};
 use crate::rate_limit::RateLimiter;
 use crate::request::{Origin, lenient_path, target};
 use crate::request_body::RequestBody;
-use crate::upstream::Upstream;
+use crate::rewrite::replace_all;
+use crate::upstream::{Protocol, Upstream};
 
 const AUTH_WITHIN: Duration = Duration::from_secs(30);
 
@@ -55,6 +56,8 @@ pub struct RoutedRequest<'a> {
     pub settings: &'a GatewaySettings,
     pub body_max: u64,
     pub accepts_gzip: bool,
+    /// The `Set-Cookie` headers that forward auth has for the client.
+    pub cookies: Vec<HeaderValue>,
 }
 
 #[derive(Debug)]
@@ -62,6 +65,7 @@ pub struct AuthService {
     upstream: Option<Arc<Upstream>>,
     url: Uri,
     copy_headers: Vec<HeaderName>,
+    copy_cookies: Vec<String>,
 }
 
 impl Step {
@@ -82,7 +86,8 @@ impl Step {
                 let upstream =
                     route.auth_services.get(&auth.url).map(|name| upstream(name, url.port_u16().unwrap_or(80)));
                 let names = auth.copy_headers.iter().map(|name| header(name, "").map(|(name, _)| name));
-                Step::ForwardAuth(AuthService { upstream, url, copy_headers: names.collect::<Result<_, _>>()? })
+                let copy_headers = names.collect::<Result<_, _>>()?;
+                Step::ForwardAuth(AuthService { upstream, url, copy_headers, copy_cookies: auth.copy_cookies })
             }
             Middleware::BodyLimit(bytes) => Step::BodyLimit(bytes),
             Middleware::Redirect(to) => {
@@ -116,19 +121,20 @@ impl Step {
             Step::RateLimit(limiter) => return limiter.wait(client, Instant::now()).map(too_many_requests),
             Step::BasicAuth(check) => return Box::pin(check.run(&mut request.head.headers, client)).await,
             Step::ForwardAuth(service) => {
-                return Box::pin(service.ask(request.head)).await.unwrap_or_else(|page| Some(page.into()));
+                return Box::pin(service.ask(request.head, &mut request.cookies))
+                    .await
+                    .unwrap_or_else(|page| Some(page.into()));
             }
             Step::Redirect { pattern, replacement, permanent } => {
                 let url = request.url();
-                let location = pattern.replace_all(&url, replacement);
-                return (location != url).then(|| redirect(location.into_owned(), *permanent));
+                return match replace_all(pattern, &url, replacement) {
+                    Ok(location) => Some(redirect(location.filter(|location| *location != url)?, *permanent)),
+                    Err(page) => Some(page.into()),
+                };
             }
             Step::RedirectToHttps { permanent } => return (!is_https).then(|| request.redirect_to_https(*permanent)),
             Step::StripPrefix(prefixes) => return request.strip_prefix(prefixes),
-            Step::RewritePath(pattern, replacement) => {
-                let uri = request.head.uri.clone();
-                return request.set_path(&pattern.replace_all(uri.path(), replacement));
-            }
+            Step::RewritePath(pattern, replacement) => return request.rewrite_path(pattern, replacement),
             Step::BodyLimit(bytes) => request.body_max = request.body_max.min(*bytes),
             Step::Headers { request: changes, .. } => change(&mut request.head.headers, changes),
             Step::Cors(rules) => return cors::preflight(rules, request.head),
@@ -152,6 +158,10 @@ fn change(headers: &mut HeaderMap, changes: &Headers) {
     headers.extend(changes.iter().filter(|(_, value)| !value.is_empty()).cloned());
 }
 
+fn cookie_name(set_cookie: &HeaderValue) -> &[u8] {
+    set_cookie.as_bytes().split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii()
+}
+
 impl RoutedRequest<'_> {
     fn url(&self) -> String {
         let authority = self.head.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or(self.host);
@@ -173,6 +183,31 @@ impl RoutedRequest<'_> {
         self.set_path(rest)
     }
 
+    /// As in Traefik, the service is told of the earlier path, unless that only got a prefix.
+    fn rewrite_path(&mut self, pattern: &Regex, replacement: &str) -> EarlyResponse {
+        let path = match replace_all(pattern, self.head.uri.path(), replacement) {
+            Ok(path) => path?,
+            Err(page) => return Some(page.into()),
+        };
+        if pattern.as_str() != "^" {
+            self.head.headers.insert("x-replaced-path", header_value(self.head.uri.path().to_owned()));
+        }
+        self.set_path(&path)
+    }
+
+    /// The cookies of forward auth replace those of the same name in the response.
+    pub fn pass_cookies(&self, response: &mut HeaderMap) {
+        if self.cookies.is_empty() {
+            return;
+        }
+        let is_replaced = |own: &HeaderValue| self.cookies.iter().any(|cookie| cookie_name(cookie) == cookie_name(own));
+        let kept = Vec::from_iter(response.get_all(SET_COOKIE).iter().filter(|own| !is_replaced(own)).cloned());
+        response.remove(SET_COOKIE);
+        for cookie in kept.into_iter().chain(self.cookies.iter().cloned()) {
+            response.append(SET_COOKIE, cookie);
+        }
+    }
+
     fn set_path(&mut self, path: &str) -> EarlyResponse {
         let query = self.head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         match format!("/{}{query}", path.strip_prefix('/').unwrap_or(path)).parse::<Uri>() {
@@ -184,7 +219,7 @@ impl RoutedRequest<'_> {
 }
 
 impl AuthService {
-    async fn ask(&self, head: &mut Parts) -> Result<EarlyResponse, ErrorPage> {
+    async fn ask(&self, head: &mut Parts, cookies: &mut Vec<HeaderValue>) -> Result<EarlyResponse, ErrorPage> {
         let (Some(upstream), Some(authority), Some(path)) =
             (&self.upstream, self.url.authority(), self.url.path_and_query())
         else {
@@ -200,11 +235,14 @@ impl AuthService {
         ] {
             question.headers.insert(name, header_value(value.to_owned()));
         }
-        let how = Forwarding { upstream, http2: false, idle_timeout: AUTH_WITHIN, sticky: None };
+        let how = Forwarding { upstream, protocol: Protocol::default(), idle_timeout: AUTH_WITHIN, sticky: None };
         let answer = forward::send(&how, &question, RequestBody::default()).await?;
         if !answer.status().is_success() {
             return if answer.status().is_informational() { Err(ErrorPage::BAD_ANSWER) } else { Ok(Some(answer)) };
         }
+        let is_passed =
+            |cookie: &&HeaderValue| self.copy_cookies.iter().any(|name| name.as_bytes() == cookie_name(cookie));
+        cookies.extend(answer.headers().get_all(SET_COOKIE).iter().filter(is_passed).cloned());
         // The client must not supply them, even if the answer has none.
         remove_where(&mut head.headers, |found| self.copy_headers.iter().any(|name| is_alias(found, name.as_str())));
         for (name, value) in answer.headers().iter().filter(|(name, _)| self.copy_headers.contains(name)) {

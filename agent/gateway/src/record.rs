@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use http::Version;
 use http::request::Parts;
 
 use crate::access_log::AccessEntry;
 use crate::clients::ClientConnection;
+use crate::limits::STREAMS_MAX;
+use crate::memory::START_BYTES;
 use crate::metrics::{self, Sample};
 use crate::request_body::Upload;
 use crate::table::{RouteTable, ServedRoute};
@@ -29,6 +32,10 @@ pub struct Record {
 impl Record {
     pub fn begin(client: Arc<ClientConnection>, head: &Parts, table: &RouteTable) -> Record {
         client.in_flight.fetch_add(1, Relaxed);
+        if head.version == Version::HTTP_2 {
+            client.share.add_stream(STREAMS_MAX);
+        }
+        client.share.charge(START_BYTES);
         client.progress.fetch_add(1, Relaxed);
         let sample = Sample {
             code: CLIENT_CLOSED,

@@ -22,6 +22,8 @@ const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+/// What a trusted proxy may say about the URL that its client asked for.
+const OF_URL: [&str; 3] = ["x-forwarded-host", "x-forwarded-port", "x-forwarded-prefix"];
 const BAD_HOST: ErrorPage = ErrorPage(StatusCode::BAD_REQUEST, "The request needs exactly one valid Host.");
 
 /// Leaves one `Host`, a target that is a path, and no hop-by-hop header but those of an upgrade and `TE: trailers`.
@@ -132,15 +134,18 @@ pub struct Origin {
     pub is_https: bool,
 }
 
-/// Sets `X-Forwarded-*` and `X-Real-IP`. What came with the request counts only if `peer` is a trusted proxy.
+/// Sets `X-Forwarded-*` and `X-Real-IP`. What came with the request counts only if `peer` is a trusted proxy, and beyond
+/// the request's URL and client only if it is among `trusted_headers`.
 pub fn set_forwarded(
     headers: &mut HeaderMap,
     peer: Origin,
     peer_header: &HeaderValue,
     trusts: impl Fn(IpAddr) -> bool,
+    trusted_headers: &[String],
 ) -> Origin {
     let (mut origin, mut chain, mut real_ip) = (peer, peer_header.clone(), peer_header.clone());
-    if trusts(peer.client) {
+    let is_trusted = trusts(peer.client);
+    if is_trusted {
         let earlier = joined(headers, &FORWARDED_FOR, b", ");
         // From the right: the first address that is not a trusted proxy's may have invented those before it.
         for hop in
@@ -155,23 +160,35 @@ pub fn set_forwarded(
         origin.is_https |= headers.get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "https");
     }
     remove_where(headers, |name| {
+        let is_believed = || is_trusted && (OF_URL.contains(&name) || trusted_headers.iter().any(|one| one == name));
         // `Proxy` would become HTTP_PROXY in a CGI program.
-        name.get(..12).is_some_and(|start| is_alias(start, "x-forwarded-"))
+        (name.get(..12).is_some_and(|start| is_alias(start, "x-forwarded-")) && !is_believed())
             || is_alias(name, "x-real-ip")
             || matches!(name, "forwarded" | "proxy")
     });
-    let (scheme, usual_port) = if origin.is_https { ("https", "443") } else { ("http", "80") };
     headers.reserve(5);
-    if let Some(host) = headers.get(HOST).cloned() {
-        let port = Some(split_port(host.to_str().unwrap_or_default()).1).filter(|port| !port.is_empty());
-        headers
-            .insert(FORWARDED_PORT, port.map_or(HeaderValue::from_static(usual_port), |p| header_value(p.to_owned())));
-        headers.insert(FORWARDED_HOST, host);
-    }
+    describe_url(headers, origin);
+    let scheme = if origin.is_https { "https" } else { "http" };
     headers.insert(FORWARDED_PROTO, HeaderValue::from_static(scheme));
     headers.insert(FORWARDED_FOR, chain);
     headers.insert(REAL_IP, real_ip);
     origin
+}
+
+/// Adds the host and port that a trusted proxy has not named.
+fn describe_url(headers: &mut HeaderMap, origin: Origin) {
+    let Some(host) = headers.get(HOST).cloned() else { return };
+    let usual = HeaderValue::from_static(if origin.is_https { "443" } else { "80" });
+    let port = Some(split_port(host.to_str().unwrap_or_default()).1).filter(|port| !port.is_empty());
+    headers.entry(FORWARDED_PORT).or_insert(port.map_or(usual, |port| header_value(port.to_owned())));
+    headers.entry(FORWARDED_HOST).or_insert(host);
+}
+
+/// For a route with forward auth. That must decide about the host by which the request was routed, and many load
+/// balancers pass on whatever a client has written into these headers.
+pub fn forget_claimed_url(headers: &mut HeaderMap, origin: Origin) {
+    remove_where(headers, |name| OF_URL.contains(&name));
+    describe_url(headers, origin);
 }
 
 /// Path and query.

@@ -5,12 +5,18 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use tokio::time::{Timeout, timeout};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::clients::ClientConnection;
 use crate::error_page::ErrorPage;
+
+/// Not every server answers `Expect: 100-continue`.
+const CONTINUE_WITHIN: Duration = Duration::from_secs(1);
 
 pub type NextFrame = Poll<Option<io::Result<Frame<Bytes>>>>;
 
@@ -25,14 +31,24 @@ pub struct Upload {
 }
 
 #[derive(Debug, Default)]
-pub struct RequestBody(Option<(Incoming, Arc<Upload>)>);
+pub struct RequestBody(Option<(Incoming, Arc<Upload>)>, Option<HeldBack>);
+
+type HeldBack = Pin<Box<Timeout<WaitForCancellationFutureOwned>>>;
 
 impl RequestBody {
     pub fn new(body: Incoming, max_bytes: u64, client: &Arc<ClientConnection>) -> RequestBody {
-        RequestBody((!body.is_end_stream()).then(|| {
+        let body = (!body.is_end_stream()).then(|| {
             let (bytes, waits_for_client, failure) = Default::default();
             (body, Arc::new(Upload { bytes, waits_for_client, failure, max_bytes, client: Arc::clone(client) }))
-        }))
+        });
+        RequestBody(body, None)
+    }
+
+    /// Reads nothing from the client until the token is cancelled, or the task has been silent for a moment.
+    pub fn hold_back(&mut self) -> CancellationToken {
+        let go_on = CancellationToken::new();
+        self.1 = Some(Box::pin(timeout(CONTINUE_WITHIN, go_on.clone().cancelled_owned())));
+        go_on
     }
 
     /// `None` if there is no body.
@@ -46,6 +62,10 @@ impl Body for RequestBody {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextFrame {
+        if let Some(held_back) = &mut self.1 {
+            let _ = ready!(held_back.as_mut().poll(cx));
+            self.1 = None;
+        }
         let Some((body, upload)) = &mut self.0 else { return Poll::Ready(None) };
         let next = Pin::new(body).poll_frame(cx);
         upload.waits_for_client.store(next.is_pending(), Relaxed);

@@ -47,7 +47,9 @@ impl Body for ResponseBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextFrame {
         let Poll::Ready(next) = self.content.poll_frame(cx) else { return self.poll_idle_timeout(cx) };
         if let Some(Ok(frame)) = &next {
-            self.record.sample.sent += frame.data_ref().map_or(0, Bytes::len) as u64;
+            let bytes = frame.data_ref().map_or(0, Bytes::len);
+            self.record.sample.sent += bytes as u64;
+            self.record.client.share.charge(bytes);
             self.record.client.progress.fetch_add(1, Relaxed);
         }
         Poll::Ready(next)

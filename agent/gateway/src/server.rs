@@ -17,6 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::clients::Traffic;
 use crate::config::{Endpoints, Entrypoint, GatewayConfig};
 use crate::connection::{self, Frontend};
+use crate::memory::START_BYTES;
 use crate::table::{CurrentTable, RouteTable};
 use crate::{exposition, tcp, tls, workers};
 
@@ -58,6 +59,7 @@ impl Gateway {
     /// Puts routes and endpoints into effect, and returns what is wrong with them. The rest is served regardless.
     pub fn update(&self, config: &GatewayConfig, endpoints: impl Fn(&str) -> Endpoints) -> Vec<String> {
         let before = self.frontend.table.get();
+        self.frontend.traffic.open.memory.limit_bytes.store(config.settings.memory_bytes(), Relaxed);
         let table = if before.config == *config { before } else { Arc::new(RouteTable::new(config, &before)) };
         for ((service, _), upstream) in &table.upstreams {
             upstream.set_endpoints(endpoints(service));
@@ -129,6 +131,8 @@ fn assign(
         let _runtime = worker.enter();
         stream = TcpStream::from_std(stream.into_std()?)?;
     }
-    worker.spawn(connection::serve(Arc::clone(frontend), stream, peer, permit));
+    let share = Arc::clone(&permit.share);
+    share.is_held_by(worker.spawn(connection::serve(Arc::clone(frontend), stream, peer, permit)).abort_handle());
+    share.charge(START_BYTES);
     Ok(())
 }

@@ -3,14 +3,14 @@
 //! A host that a project names, or covers by a wildcard, gets only that project's routes and certificates.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use ipnet::IpNet;
-use proto_route::rule::{Rule, RuleInput, host_name};
-use proto_route::{FALLBACK_CERTIFICATE, RouteScheme, address_ranges, wildcard_of};
+use proto_route::rule::{Rule, RuleInput, host_name, is_one_host};
+use proto_route::{FALLBACK_CERTIFICATE, FEWER_PATTERNS, Footprint, RouteScheme, address_ranges, wildcard_of};
 use rustls::sign::CertifiedKey;
 
 use crate::certificate::certified_key;
@@ -45,7 +45,7 @@ pub struct RouteTable {
     /// By service and name.
     routes: BTreeMap<(String, String), Arc<ServedRoute>>,
     /// By host or wildcard, the highest priority first.
-    by_host: HashMap<String, Vec<Arc<ServedRoute>>>,
+    by_host: HashMap<String, Arc<[Arc<ServedRoute>]>>,
     other_hosts: Vec<Arc<ServedRoute>>,
     certificates: HashMap<String, Arc<CertifiedKey>>,
     certificate_without_name: Option<Arc<CertifiedKey>>,
@@ -60,6 +60,9 @@ pub struct ServedRoute {
     pub idle_timeout: Duration,
     rule: Rule,
     claims: Vec<String>,
+    footprint: Footprint,
+    /// Its service, and those of forward auth.
+    upstreams: Vec<(String, u16)>,
 }
 
 impl RouteTable {
@@ -71,57 +74,102 @@ impl RouteTable {
             trusted: address_ranges(&config.settings.trusted_proxies).unwrap_or_default(),
             ..RouteTable::default()
         };
-        let mut unreadable = Vec::new();
+        let (mut unreadable, mut too_large) = (BTreeSet::new(), BTreeSet::new());
+        let mut footprints: HashMap<&str, Footprint> = HashMap::new();
         for route in &config.routes {
-            if let Err(why) = table.add_route(route, before) {
-                table.problems.push(format!("cannot serve {}: {why}; upgrade the node", route.service));
-                unreadable.push(&route.service);
+            if too_large.contains(&route.project) {
+                continue;
+            }
+            match table.add_route(route, before) {
+                Err(why) => {
+                    table.problems.push(format!("cannot serve {}: {why}; upgrade the node", route.service));
+                    unreadable.insert(&route.service);
+                }
+                // Servers refuse that, but those of an earlier version did not.
+                Ok(footprint) => {
+                    if let Err(why) = footprints.entry(&route.project).or_default().add(footprint) {
+                        table.problems.push(format!("cannot serve {}: {why}; {FEWER_PATTERNS}", route.service));
+                        table.routes.retain(|_, served| served.config.project != route.project);
+                        too_large.insert(&route.project);
+                    }
+                }
             }
         }
         // The route that is missing may be the one with the login.
-        table.routes.retain(|(service, _), _| !unreadable.contains(&service));
+        table.routes.retain(|(service, _), _| !unreadable.contains(service));
         table.index();
+        // Their hosts must not fall to a wider route of another project.
+        let unserved =
+            config.routes.iter().filter(|r| too_large.contains(&r.project) || unreadable.contains(&r.service));
+        for host in unserved.flat_map(|unserved| unserved.route.claims()).filter(|claim| host_name(claim).is_ok()) {
+            table.by_host.entry(host).or_default();
+        }
         table.load_certificates(before);
         table.certificate_without_name = table.certificate(table.first_address().unwrap_or_default());
         table
     }
 
-    fn add_route(&mut self, config: &RouteConfig, before: &RouteTable) -> Result<(), String> {
-        let mut upstream = |service: &str, port| {
-            let entry = self.upstreams.entry((service.to_owned(), port));
-            let known = before.upstreams.get(entry.key()).cloned();
-            Arc::clone(entry.or_insert_with(|| known.unwrap_or_else(|| Arc::new(Upstream::new(service, port)))))
+    fn add_route(&mut self, config: &RouteConfig, before: &RouteTable) -> Result<Footprint, String> {
+        let key = (config.service.clone(), config.route.name.clone());
+        // An unchanged route keeps its compiled patterns, rate limits and checked passwords.
+        let served = match before.routes.get(&key).filter(|known| known.config == *config) {
+            Some(known) => {
+                known.upstreams.iter().for_each(|(service, port)| drop(self.upstream(service, *port, before)));
+                Arc::clone(known)
+            }
+            None => Arc::new(self.compile(config, before)?),
         };
-        let (route, rule) = (&config.route, config.route.check()?);
+        let footprint = served.footprint;
+        self.routes.insert(key, served);
+        Ok(footprint)
+    }
+
+    fn compile(&mut self, config: &RouteConfig, before: &RouteTable) -> Result<ServedRoute, String> {
+        let (route, rule, mut upstreams) = (&config.route, config.route.check()?, Vec::new());
+        let footprint = Footprint::of(&rule, &route.middlewares)?;
+        let mut upstream = |service: &str, port| {
+            upstreams.push((service.to_owned(), port));
+            self.upstream(service, port, before)
+        };
         let steps = route.middlewares.iter().map(|middleware| Step::new(middleware, config, &mut upstream));
-        let served = ServedRoute {
+        Ok(ServedRoute {
             config: config.clone(),
             steps: steps.collect::<Result<_, _>>()?,
             upstream: upstream(&config.service, route.port),
             idle_timeout: route.idle_timeout_ms.map_or(IDLE_TIMEOUT, Duration::from_millis),
             claims: rule.claims(),
             rule,
-        };
-        // An unchanged route keeps its rate limits and checked passwords.
-        let key = (config.service.clone(), route.name.clone());
-        let known = before.routes.get(&key).filter(|known| known.config == *config).cloned();
-        self.routes.insert(key, known.unwrap_or_else(|| Arc::new(served)));
-        Ok(())
+            footprint,
+            upstreams,
+        })
     }
 
+    fn upstream(&mut self, service: &str, port: u16, before: &RouteTable) -> Arc<Upstream> {
+        let entry = self.upstreams.entry((service.to_owned(), port));
+        let known = before.upstreams.get(entry.key()).cloned();
+        Arc::clone(entry.or_insert_with(|| known.unwrap_or_else(|| Arc::new(Upstream::new(service, port)))))
+    }
+
+    /// A host is compared only with the routes that name it, and with the wider ones of their project.
     fn index(&mut self) {
         let mut ranked = Vec::from_iter(self.routes.values());
         ranked.sort_by_key(|r| Reverse((r.config.route.priority, r.config.route.refused.is_some(), r.steps.len())));
-        let mut by_project: HashMap<&str, Vec<&Arc<ServedRoute>>> = HashMap::new();
-        ranked.iter().for_each(|route| by_project.entry(&route.config.project).or_default().push(route));
-        for route in ranked {
+        // Places in `ranked`.
+        let (mut naming, mut wide) = (HashMap::<&str, Vec<usize>>::new(), HashMap::<&str, Vec<usize>>::new());
+        for (place, route) in ranked.iter().enumerate() {
             let (named, other): (Vec<_>, Vec<_>) = route.claims.iter().partition(|claim| host_name(claim).is_ok());
             self.other_hosts.extend(other.first().map(|_| Arc::clone(route)));
-            for host in named {
-                let of_project = by_project[route.config.project.as_str()].iter().copied();
-                let possible = of_project.filter(|r| host.starts_with('*') || r.rule.may_match_host(host));
-                self.by_host.entry(host.clone()).or_insert_with(|| possible.cloned().collect());
+            named.into_iter().for_each(|host| naming.entry(host).or_default().push(place));
+            if !route.claims.iter().all(|claim| is_one_host(claim)) {
+                wide.entry(&route.config.project).or_default().push(place);
             }
+        }
+        for (host, places) in naming {
+            let project = ranked[places[0]].config.project.as_str();
+            let places = BTreeSet::from_iter(places.iter().chain(wide.get(project).into_iter().flatten()));
+            let of_project = places.into_iter().map(|place| ranked[*place]).filter(|r| r.config.project == project);
+            let possible = of_project.filter(|r| host.starts_with('*') || r.rule.may_match_host(host));
+            self.by_host.insert(host.to_owned(), possible.cloned().collect());
         }
     }
 
@@ -140,7 +188,10 @@ impl RouteTable {
     }
 
     fn candidates(&self, host: &str) -> &[Arc<ServedRoute>] {
-        self.by_host.get(host).or_else(|| self.by_host.get(&wildcard_of(host)?)).unwrap_or(&self.other_hosts)
+        self.by_host
+            .get(host)
+            .or_else(|| self.by_host.get(&wildcard_of(host)?))
+            .map_or(&self.other_hosts[..], |routes| routes)
     }
 
     /// The best route for a request that came by `scheme`.

@@ -10,6 +10,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use ring::digest::{SHA256, digest};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::config::Endpoints;
@@ -17,11 +18,12 @@ use crate::limits::BUFFER_BYTES;
 use crate::lock::locked;
 use crate::metrics::RequestMetrics;
 use crate::request_body::RequestBody;
-use crate::tcp;
 use crate::workers::PerWorker;
+use crate::{backend_tls, tcp};
 
 /// Long enough for one lost SYN.
 const CONNECT_WITHIN: Duration = Duration::from_millis(1_500);
+const TLS_WITHIN: Duration = Duration::from_secs(10);
 /// How long a task that failed gets requests only if all others have failed too.
 const EJECTED_FOR: Duration = Duration::from_secs(3);
 const IDLE_FOR: Duration = Duration::from_secs(10);
@@ -57,8 +59,21 @@ struct Pool {
     failed_at: Option<Instant>,
 }
 
+/// How a task is spoken to.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Protocol {
+    pub http2: bool,
+    pub tls: bool,
+}
+
 #[derive(Debug)]
-pub enum Sender {
+pub struct Sender {
+    pub http: HttpSender,
+    pub tls: bool,
+}
+
+#[derive(Debug)]
+pub enum HttpSender {
     Http1(http1::SendRequest<RequestBody>),
     Http2(http2::SendRequest<RequestBody>),
 }
@@ -152,36 +167,50 @@ impl Backend {
         Ok(stream)
     }
 
-    pub fn idle_connection(&self, http2: bool, can_repeat: bool) -> Option<Sender> {
+    pub fn idle_connection(&self, protocol: Protocol, can_repeat: bool) -> Option<Sender> {
         let idle = &mut self.pool.own().idle;
-        let found = idle.iter().rposition(|(sender, _)| match sender {
-            Sender::Http1(sender) => !http2 && sender.is_ready(),
-            Sender::Http2(sender) => http2 && sender.is_ready(),
+        let found = idle.iter().rposition(|(sender, _)| {
+            sender.tls == protocol.tls
+                && match &sender.http {
+                    HttpSender::Http1(sender) => !protocol.http2 && sender.is_ready(),
+                    HttpSender::Http2(sender) => protocol.http2 && sender.is_ready(),
+                }
         })?;
         (can_repeat || idle[found].1.elapsed() < SURELY_OPEN_FOR).then(|| idle.remove(found).0)
     }
 
-    pub async fn new_connection(&self, http2: bool) -> Option<Sender> {
-        let stream = TokioIo::new(self.connect().await.ok()?);
-        if http2 {
-            let mut builder = http2::Builder::new(TokioExecutor::new());
-            builder.initial_stream_window_size(2 * BUFFER_BYTES as u32).max_send_buf_size(BUFFER_BYTES);
-            let (sender, connection) = builder.handshake(stream).await.ok()?;
-            tokio::spawn(connection);
-            return Some(Sender::Http2(sender));
+    pub async fn new_connection(&self, Protocol { http2, tls }: Protocol) -> Option<Sender> {
+        let stream = self.connect().await.ok()?;
+        if !tls {
+            return Some(Sender { http: handshake(stream, http2).await?, tls });
         }
-        let (sender, connection) =
-            http1::Builder::new().writev(false).max_buf_size(BUFFER_BYTES).handshake(stream).await.ok()?;
-        tokio::spawn(connection.with_upgrades());
-        Some(Sender::Http1(sender))
+        let secured = tokio::time::timeout(TLS_WITHIN, Box::pin(backend_tls::connect(stream, http2))).await;
+        let stream = secured.unwrap_or_else(|late| Err(late.into())).inspect_err(|_| self.eject()).ok()?;
+        Some(Sender { http: handshake(Box::new(stream), http2).await?, tls })
     }
+}
+
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, http2: bool) -> Option<HttpSender> {
+    let stream = TokioIo::new(stream);
+    if http2 {
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.initial_stream_window_size(2 * BUFFER_BYTES as u32).max_send_buf_size(BUFFER_BYTES);
+        let (sender, connection) = builder.handshake(stream).await.ok()?;
+        tokio::spawn(connection);
+        return Some(HttpSender::Http2(sender));
+    }
+    let mut builder = http1::Builder::new();
+    builder.writev(false).max_buf_size(BUFFER_BYTES).title_case_headers(true);
+    let (sender, connection) = builder.handshake(stream).await.ok()?;
+    tokio::spawn(connection.with_upgrades());
+    Some(HttpSender::Http1(sender))
 }
 
 impl Sender {
     fn is_closed(&self) -> bool {
-        match self {
-            Sender::Http1(sender) => sender.is_closed(),
-            Sender::Http2(sender) => sender.is_closed(),
+        match &self.http {
+            HttpSender::Http1(sender) => sender.is_closed(),
+            HttpSender::Http2(sender) => sender.is_closed(),
         }
     }
 }

@@ -9,7 +9,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::lock::locked;
 
-pub const WORKERS_MAX: usize = 8;
+pub const WORKERS_MAX: usize = proto_route::THREADS_MAX;
+/// Of all threads that serve clients.
+pub const THREAD_NAME: &str = "gateway";
 
 thread_local!(static WORKER: Cell<usize> = const { Cell::new(0) });
 
@@ -23,7 +25,7 @@ pub fn start(stop: &CancellationToken) -> io::Result<Vec<Handle>> {
     let start_one = |index| {
         let (runtime, stop) = (Builder::new_current_thread().enable_all().build()?, stop.clone());
         let handle = runtime.handle().clone();
-        std::thread::Builder::new().name("gateway".to_owned()).spawn(move || {
+        std::thread::Builder::new().name(THREAD_NAME.to_owned()).spawn(move || {
             WORKER.set(index);
             runtime.block_on(stop.cancelled());
         })?;

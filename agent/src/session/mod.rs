@@ -29,7 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::fingerprint::{Advertised, address_towards, fingerprint};
+use crate::fingerprint::{Advertised, address_towards, fingerprint, other_addresses};
 use crate::identity;
 use crate::ledger::Ledger;
 use crate::log_streams::LogStreams;
@@ -178,7 +178,11 @@ impl Session {
         let advertised = self.advertised.borrow().clone();
         let address = advertised.address.or_else(|| address_towards(&self.servers));
         let (is_server_host, routes) = (!matches!(self.link, Link::Remote(_)), proto::host_routes::beyond_containers());
-        (self.view.borrow().engine.clone(), Advertised { address, is_server_host, routes, ..advertised })
+        let other_addresses = other_addresses(address);
+        (
+            self.view.borrow().engine.clone(),
+            Advertised { address, is_server_host, routes, other_addresses, ..advertised },
+        )
     }
 
     /// Connects and performs the handshake. Also returns whether the server takes inventories.

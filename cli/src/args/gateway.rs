@@ -49,7 +49,9 @@ SETTINGS
   labels             auto, on, off: serve routes from other proxies' labels
   access-log         json, common, off
   trusted-proxies    addresses and ranges of load balancers, or off
+  trusted-headers    further X-Forwarded- headers that they may send, or off
   proxy-protocol     on, off: trusted proxies send a PROXY header
+  memory             such as 512m: above it, a node closes connections
 
 EXAMPLES
   ctl gateway settings

@@ -159,7 +159,8 @@ const PERMISSION_HELP: &str = "\
 Grants count on the nodes that were started with `--allow cluster`. The words:
 privileged, devices, capabilities, net-raw, security-opt, host-paths,
 engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup,
-host-network, build, host-logins, remote-logging, runtime, cgroup-parent.
+host-network, build, host-logins, remote-logging, runtime, cgroup-parent,
+cross-project.
 
 EXAMPLES
   ctl permission grant host-paths,devices -p media

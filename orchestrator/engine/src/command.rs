@@ -7,6 +7,7 @@ use proto_model::identity::Subject;
 use proto_model::inventory::Inventory;
 use proto_model::node::{NodeConditions, NodeInfo};
 use proto_model::revision::{Revision, Time, Wall};
+use proto_model::route::SETTINGS_SINCE_STATE_11;
 use proto_model::spec::{BlobKind, ProjectSpec};
 use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
@@ -19,8 +20,8 @@ use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
 use super::state::versions::{ALERTS, RECOVERY, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
 use super::state::versions::{
-    FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, LIFECYCLE, NODE_REMOVAL, PROGRAM_TOKENS,
-    SLOT_VOLUMES, WIREGUARD,
+    FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL,
+    PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
 };
 
 /// A command with the time it was accepted at.
@@ -267,6 +268,11 @@ impl Command {
             {
                 ALERTS
             }
+            Command::ChangeGateway { change: GatewayChange::Configure(set) }
+                if SETTINGS_SINCE_STATE_11.iter().any(|name| set.contains_key(*name)) =>
+            {
+                ISOLATION
+            }
             Command::ChangeGateway { .. } => GATEWAY,
             Command::ReportInventory { .. }
             | Command::GrantVolume { .. }
@@ -278,6 +284,7 @@ impl Command {
             Command::ReportConditions { conditions, .. } if !conditions.kept_volumes.is_empty() => INVENTORIES,
             Command::ReportConditions { conditions, .. } if conditions.shutting_down => SHUTDOWNS,
             Command::ChangeArtifact { .. } | Command::ChangeSettings { .. } => SHIPPING,
+            Command::RegisterNode { info } if !info.other_addresses.is_empty() => ISOLATION,
             Command::RegisterNode { info } if !info.routes.is_empty() => SHIPPING,
             Command::RegisterNode { info } if info.wireguard.is_some() => WIREGUARD,
             Command::ReportStatuses { reports, .. } if reports.iter().any(|(_, s)| !s.volumes.is_empty()) => {

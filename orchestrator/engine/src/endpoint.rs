@@ -67,8 +67,8 @@ impl EndpointProjection {
             changed |= replace(&mut table.nodes, overlay_nodes(state).into());
         }
         // Any service may be the one that a forward-auth URL names.
-        let respecified =
-            State::services_changed(&before, state).any(|[old, new]| old.map(|s| &s.spec) != new.map(|s| &s.spec));
+        let respecified = State::services_changed(&before, state)
+            .any(|[old, new]| old.map(|s| (&s.spec, s.removing)) != new.map(|s| (&s.spec, s.removing)));
         let names_services = || table.gateway.routes.iter().any(|served| served.route.forward_auths().next().is_some());
         if gateway::may_differ(&before, state) || (respecified && names_services()) {
             changed |= replace(&mut table.gateway, Arc::new(gateway::table(state)));
@@ -147,6 +147,7 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
         address: service.address,
         mode: connectivity.map_or(EndpointMode::Dnsrr, |connectivity| connectivity.endpoint_mode),
         aliases: networks::of(state, service),
+        names_since: networks::name_dates(state, service),
         internal: networks::is_internal(state, service, internal),
         borrowed: state.tasks_of(&service.key).any(|task| task.container.isolation.borrows_network()),
         fixed_addresses: fixed

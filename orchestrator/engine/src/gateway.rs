@@ -58,13 +58,34 @@ pub fn may_differ(before: &State, after: &State) -> bool {
         || State::services_changed(before, after).any(|[old, new]| share(old) != share(new))
 }
 
-/// The service that a forward-auth URL of `from` names: in its project, or else on a network that both are on.
+/// The service that a forward-auth URL of `from` names. None does if several projects have the name.
 pub fn auth_service<'a>(state: &'a State, from: &ServiceKey, auth: &ForwardAuth) -> Option<&'a ServiceKey> {
-    let (name, shared) = (auth.uri().ok()?.host()?.to_ascii_lowercase(), networks::of(state, state.service(from)?));
-    let is_named = |s: &&Arc<Service>| s.key.service.in_dns() == name.as_str() || aliases(s).contains(&name);
-    let is_near = |s: &&Arc<Service>| networks::of(state, s).keys().any(|network| shared.contains_key(network));
-    let own = state.services().find(|s| s.key.project == from.project && is_named(s));
-    own.or_else(|| state.services().filter(is_named).find(is_near)).map(|service| &service.key)
+    let candidates = auth_candidates(state, from, auth);
+    candidates.first().copied().filter(|_| !is_ambiguous(&candidates))
+}
+
+/// The services that the URL could name: in the project of `from`, or else as `SERVICE.PROJECT` or by their name alone
+/// on a network that both are on.
+pub fn auth_candidates<'a>(state: &'a State, from: &ServiceKey, auth: &ForwardAuth) -> Vec<&'a ServiceKey> {
+    let (Some(name), Some(asking)) = (auth.service_name(), state.service(from)) else { return Vec::new() };
+    let is_named = |s: &Service, name: &str| s.key.service.in_dns() == name || aliases(s).contains(name);
+    if let Some(own) = state.services_of(&asking.key.project).find(|s| is_named(s, &name)) {
+        return vec![&own.key];
+    }
+    let shared = networks::of(state, asking);
+    let is_near = |s: &Service| networks::names(state, s).iter().any(|(network, _)| shared.contains_key(network));
+    let lasting = || state.services().filter(|s| !s.removing && !s.is_one_off());
+    let qualified =
+        name.rsplit_once('.').filter(|(_, project)| state.services().any(|s| s.key.project.as_str() == *project));
+    let is_meant = |s: &Service| match qualified {
+        Some((service, project)) => s.key.project.as_str() == project && is_named(s, service),
+        None => is_named(s, &name),
+    };
+    lasting().filter(|s| is_meant(s) && is_near(s)).map(|service| &service.key).collect()
+}
+
+pub fn is_ambiguous(candidates: &[&ServiceKey]) -> bool {
+    candidates.iter().any(|key| key.project != candidates[0].project)
 }
 
 fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute {

@@ -11,7 +11,7 @@
 //! 1. Data: `model`, `outcome`, `words` and `state`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
-//!    `slot_set`, `networks`, `routes`, `certificates`, `gateway`, `images` and `adoption`.
+//!    `slot_set`, `networks`, `routes`, `certificates`, `gateway`, `isolation`, `images` and `adoption`.
 //! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
 //!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
 //! 5. Views for operators: `explain` and `preview`.
@@ -30,6 +30,7 @@ pub mod explain;
 pub mod failover;
 pub mod gateway;
 pub mod images;
+pub mod isolation;
 pub mod lease;
 pub mod model;
 pub mod moves;
@@ -58,6 +59,6 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::{
-    ALERTS, FAILOVER, FIRST_RELEASE, INVENTORIES, NETWORK_CONDITIONS, NODE_REMOVAL, SHIPPING, SHUTDOWNS, SLOT_VOLUMES,
-    STATE_VERSION, State, WIREGUARD,
+    ALERTS, FAILOVER, FIRST_RELEASE, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, SHIPPING, SHUTDOWNS,
+    SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
 };

@@ -1,6 +1,6 @@
 //! Which networks a service is on, by their names in the cluster, and so which services reach each other.
 
-use proto_model::endpoint::OPEN_NETWORK;
+use proto_model::endpoint::{OPEN_NETWORK, name_key};
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::node::FEATURE_OVERLAY;
 use proto_model::spec::{ContainerSpec, EndpointMode, NetworkAttachment, ServiceSpec};
@@ -36,28 +36,66 @@ fn governing<'a>(state: &'a State, service: &'a Service) -> &'a ServiceSpec {
 
 /// The service whose network namespace this one uses: another for `network_mode: service:NAME`, else itself.
 pub fn owner<'a>(state: &'a State, service: &'a Service) -> &'a Service {
-    let named = governing(state, service).container.isolation.network_of.clone();
+    owner_by(state, service, governing(state, service))
+}
+
+fn owner_by<'a>(state: &'a State, service: &'a Service, spec: &ServiceSpec) -> &'a Service {
+    let named = spec.container.isolation.network_of.clone();
     let key = named.map(|name| ServiceKey { project: service.key.project.clone(), service: name });
     key.and_then(|key| state.service(&key)).map_or(service, |owner| owner)
 }
 
 /// A service's networks, each with the service's aliases there.
 pub fn of(state: &State, service: &Service) -> BTreeMap<String, BTreeSet<String>> {
-    let (project, spec) = (&service.key.project, governing(state, service));
+    under(state, service, |service| governing(state, service))
+}
+
+fn under<'a>(state: &'a State, service: &'a Service, spec_of: impl Fn(&'a Service) -> &'a ServiceSpec) -> Networks {
+    let (project, spec) = (&service.key.project, spec_of(service));
     let container = &spec.container;
     let everywhere = own_names(container);
     // A service on the host's network is found by all of its project.
     let sources: Vec<&Service> = match container.isolation.host_network {
         true => state.services_of(project).map(|service| &**service).collect(),
-        false => vec![owner(state, service)],
+        false => vec![owner_by(state, service, spec)],
     };
     let mut networks: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (key, on) in sources.into_iter().flat_map(|source| attachments(governing(state, source))) {
+    for (key, on) in sources.into_iter().flat_map(|source| attachments(spec_of(source))) {
         let aliases = spec.aliases.get(key).into_iter().flatten().cloned().chain(everywhere.clone());
         networks.entry(on.name_in_cluster(project, key)).or_default().extend(aliases);
     }
     networks.extend(spec.connectivity.is_none().then(|| (OPEN_NETWORK.to_owned(), BTreeSet::new())));
     networks
+}
+
+/// Each network of a service, with each name that it has there: now, or once its earlier containers are gone.
+pub(crate) fn names(state: &State, service: &Service) -> BTreeSet<(String, String)> {
+    let mut names = BTreeSet::new();
+    for (network, aliases) in of(state, service).into_iter().chain(under(state, service, |service| &service.spec)) {
+        let own = service.key.service.in_dns().to_string();
+        names.extend(aliases.into_iter().chain([own]).map(|name| (network.clone(), name)));
+    }
+    names
+}
+
+/// Since when the service has each of its names, by `name_key`. Empty if they are older than any other service's.
+pub(crate) fn name_dates(state: &State, service: &Service) -> BTreeMap<String, u64> {
+    let Some(dates) = &service.names_since else { return BTreeMap::new() };
+    let keys = names(state, service).into_iter().map(|(network, name)| name_key(&network, &name));
+    // A rollback can bring a name back without a date.
+    let date = |key: &String| dates.get(key).map_or(u64::MAX, |since| since.0);
+    keys.map(|key| (date(&key), key)).map(|(since, key)| (key, since)).collect()
+}
+
+/// The networks of a service that are named after its project.
+pub(crate) fn private_of(service: &Service) -> Vec<String> {
+    let private = attachments(&service.spec).filter(|(_, on)| on.name.is_none());
+    private.map(|(key, on)| on.name_in_cluster(&service.key.project, key)).collect()
+}
+
+/// Whether it is on a network with a name of its own choice.
+pub(crate) fn has_named_network(spec: &ServiceSpec) -> bool {
+    attachments(spec).any(|(_, on)| on.name.is_some())
 }
 
 /// A host name with placeholders differs from task to task, and so is no name of the service.

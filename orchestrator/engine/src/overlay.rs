@@ -22,6 +22,7 @@ pub fn overlay_nodes(state: &State) -> Vec<OverlayNode> {
             up: node.is_up(),
             draining: node.draining,
             wireguard: info.wireguard,
+            other_addresses: info.other_addresses.clone(),
             encrypt: over_internet || info.features.contains(FEATURE_ENCRYPT) || address.is_some_and(is_public),
             behind_nat: over_internet && address.is_some_and(is_private),
         }

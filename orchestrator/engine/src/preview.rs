@@ -17,7 +17,7 @@ use super::apply::apply;
 use super::command::{Command, Stamped};
 use super::lease::Leases;
 use super::model::node::CLOSED_GRACE_MS;
-use super::model::{RecoveryStep, Service, Task};
+use super::model::{Asker, RecoveryStep, Service, Task};
 use super::outcome::{Outcome, Rejection};
 use super::placement::location::is_open;
 use super::plan::{Change, Plan, Unplaced};
@@ -57,13 +57,14 @@ pub struct Step {
 /// Simulates a command on one project. `before` are commands to apply first, such as blob uploads.
 pub fn preview(
     state: &State,
+    by: Option<Asker>,
     before: Vec<Command>,
     command: Command,
     project: &ProjectName,
     now: Time,
     wall: Wall,
 ) -> Result<Preview, Rejection> {
-    let mut foresight = StateCopy { copy: state.clone(), born_from: state.next_task(), now, wall, project };
+    let mut foresight = StateCopy { copy: state.clone(), born_from: state.next_task(), now, wall, project, by };
     for first in before {
         foresight.command(first);
     }
@@ -72,6 +73,7 @@ pub fn preview(
         outcome => outcome,
     };
     let applied = foresight.copy.clone();
+    foresight.by = None;
     let mut steps = Vec::new();
     let mut unplaced = Vec::new();
     let is_cut = !foresight.look_ahead(&mut steps, &mut unplaced);
@@ -86,13 +88,15 @@ struct StateCopy<'a> {
     now: Time,
     wall: Wall,
     project: &'a ProjectName,
+    /// Who gives the commands.
+    by: Option<Asker>,
 }
 
 // === impl StateCopy ===
 
 impl StateCopy<'_> {
     fn command(&mut self, command: Command) -> Outcome {
-        let stamped = Stamped { at: self.now, wall: self.wall, request: None, by: None, command };
+        let stamped = Stamped { at: self.now, wall: self.wall, request: None, by: self.by.clone(), command };
         apply(&mut self.copy, &stamped)
     }
 

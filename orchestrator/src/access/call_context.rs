@@ -15,6 +15,7 @@ use super::authenticator::Authenticator;
 use super::bearer::Bearer;
 use super::refusals::Refusals;
 use super::{Caller, delegation, rights};
+use crate::engine::ISOLATION;
 use crate::engine::model::{Asker, AuditNote};
 use crate::listener::TlsPeer;
 use crate::raft::Requester;
@@ -114,12 +115,17 @@ impl CallContext {
 
     /// The caller as recorded in the audit log.
     pub fn asker(&self) -> Asker {
-        Asker { who: self.caller.to_string(), from: self.from.clone() }
+        Asker { who: self.caller.to_string(), from: self.from.clone(), project: None }
+    }
+
+    /// The caller as stored with a command, which the engine holds to the caller's project.
+    pub fn author(&self, state_version: u32) -> Asker {
+        Asker { project: self.caller.project().filter(|_| state_version >= ISOLATION).cloned(), ..self.asker() }
     }
 
     /// The caller as sent along with a forwarded call.
     pub fn for_servers(&self) -> Asker {
-        Asker { who: self.caller.for_servers(), from: self.from.clone() }
+        Asker { who: self.caller.for_servers(), from: self.from.clone(), project: None }
     }
 
     /// The caller, method and project scope, sent with a forwarded command so that the leader can authorize it.

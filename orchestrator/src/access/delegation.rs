@@ -31,7 +31,7 @@ pub fn put(headers: &mut HeaderMap, asker: &Asker) {
 /// Reads the original caller from the headers, if present. Trust the result only if a server sent the request.
 pub(super) fn of<T>(request: &Request<T>) -> Option<Asker> {
     let text = |name| request.headers().get(name).and_then(|v| v.to_str().ok()).map(str::to_owned);
-    Some(Asker { who: text(WHO)?, from: text(FROM).unwrap_or_default() })
+    Some(Asker { who: text(WHO)?, from: text(FROM).unwrap_or_default(), project: None })
 }
 
 /// Looks up the original caller in the current State.
@@ -55,7 +55,7 @@ pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
 
 /// Authorizes a forwarded command again on this server, because the forwarding server's State may be stale.
 pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardError> {
-    let asker = Asker { who: requester.who.clone(), from: String::new() };
+    let asker = Asker { who: requester.who.clone(), from: String::new(), project: None };
     let authorized = caller(&asker, state).and_then(|caller| {
         rights::allow(&caller, &format!("/wherry.v1.Control/{}", requester.call))?;
         match caller.project() == requester.project.as_ref() {

@@ -232,11 +232,13 @@ fn service(key: Option<&v1::ServiceKey>) -> About<'_> {
     One(key.map_or("", |key| key.project.as_str()))
 }
 
-/// The project that the action itself names, if it does: that is the one on which it acts.
+/// The project that the action itself names, if it does, and that of any service beside it.
 fn stream(open: &v1::StreamOpen) -> About<'_> {
+    let with_service =
+        |project| Several(open.service.iter().map(|key| key.project.as_str()).chain([project]).collect());
     match &open.action {
-        Some(Action::PutArtifact(put)) => One(&put.project),
-        Some(Action::Build(build)) => One(&build.project),
+        Some(Action::PutArtifact(put)) => with_service(put.project.as_str()),
+        Some(Action::Build(build)) => with_service(build.project.as_str()),
         _ => service(open.service.as_ref()),
     }
 }
@@ -256,15 +258,15 @@ fn projects(targets: &[v1::LogTarget]) -> About<'_> {
     Several(targets.iter().map(|target| target.project.as_str()).collect())
 }
 
-/// A question about a node names no project and is denied to restricted callers: nodes run tasks of all projects.
+/// Every field that names something counts, whichever the answer is about. A node is in no project, and so is denied to
+/// restricted callers: it runs tasks of all projects.
 fn question(request: &v1::WhyRequest) -> About<'_> {
-    match request.project.as_str() {
-        "" if let (Some(from), Some(to)) = (&request.service, &request.reaches) => {
-            About::Several(vec![&from.project, &to.project])
-        }
-        "" => service(request.service.as_ref()),
-        project => One(project),
+    let services = [&request.service, &request.reaches].into_iter().flatten().map(|key| key.project.as_str());
+    let mut named = Vec::from_iter(services.chain(Some(request.project.as_str()).filter(|name| !name.is_empty())));
+    if named.is_empty() || !request.node.is_empty() {
+        named.push("");
     }
+    Several(named)
 }
 
 /// The calls of these schemas that have no row, and rows without a call.

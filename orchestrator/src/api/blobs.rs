@@ -62,7 +62,10 @@ impl Api {
         }
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
-        let known = state.blob(&digest).is_some_and(|b| now.since_ms(b.put_at) < BLOB_KEPT_MS / 2);
+        // A restricted caller must not learn that another project has the same content.
+        let project = call.author(state.version()).project;
+        let own = state.blob(&digest).filter(|blob| project.is_none_or(|project| blob.uploaded_for.contains(&project)));
+        let known = own.is_some_and(|blob| now.since_ms(blob.put_at) < BLOB_KEPT_MS / 2);
         if !known {
             let seal = |state: &State| {
                 let content = self.sealer.seal(state.key_in_use(), kind, &digest, &content);

@@ -161,7 +161,7 @@ impl Api {
         command: Command,
     ) -> Result<Outcome, Status> {
         let request = request.map(|r| RequestId { client: r.client, sequence: r.sequence });
-        became(call, self.raft.propose_by(call.asker(), request, command).await)
+        became(call, self.raft.propose_by(call.author(self.present().version()), request, command).await)
     }
 
     /// Like `change`, but also works on a follower. For calls whose response needs only the command's outcome.
@@ -172,7 +172,8 @@ impl Api {
         command: Command,
     ) -> Result<Outcome, Status> {
         let request = request.map(|r| RequestId { client: r.client, sequence: r.sequence });
-        became(call, self.raft.propose_for(call.requester(), call.asker(), request, command).await)
+        let author = call.author(self.present().version());
+        became(call, self.raft.propose_for(call.requester(), author, request, command).await)
     }
 }
 

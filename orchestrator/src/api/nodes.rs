@@ -95,6 +95,7 @@ mod tests {
             labels: BTreeMap::new(),
             features: BTreeSet::new(),
             wireguard: None,
+            other_addresses: Vec::new(),
             routes: Default::default(),
         }
     }

@@ -15,6 +15,7 @@ use super::changes::applied;
 use super::field_paths::APPLY;
 use super::{Api, difference, refusal, spec};
 use crate::engine::explain::NoNode;
+use crate::engine::isolation::unknown_blobs;
 use crate::engine::model::SettingsChange;
 use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
@@ -40,9 +41,10 @@ impl Api {
         let now = self.raft.now().unwrap_or(state.clock());
         let wall = self.clock.wall();
         let (take_over, grant) = (request.take_over, super::projects::grants("grant", &request.grant)?);
-        let (command, notices) = spec::admit(request, &state, call.caller())?;
+        let (command, notices) = spec::admit(request, &state, call)?;
         let Command::PutProject { spec, .. } = &command else { return Err(errors::unexpected(&"not a project")) };
-        let (project, mut before) = (spec.name.clone(), self.uploads(&state, spec));
+        let by = Some(call.author(state.version())).filter(|by| by.project.is_some());
+        let (project, mut before) = (spec.name.clone(), self.uploads(&state, spec, by.is_some()));
         if !grant.is_empty() {
             let change = SettingsChange::Permissions { grant, revoke: Default::default() };
             before.push(Command::ChangeSettings { project: Some(project.clone()), change });
@@ -55,7 +57,7 @@ impl Api {
         }
         let foreseen = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            let preview = preview(&state, before, command, &project, now, wall);
+            let preview = preview(&state, by, before, command, &project, now, wall);
             preview.map(|p| (response(&state, &p, &project), p.outcome)).map_err(|r| refusal::rejected(&r, APPLY))
         });
         let (response, outcome) = foreseen.await.map_err(|e| errors::unexpected(&e))??;
@@ -65,9 +67,11 @@ impl Api {
     }
 
     /// Empty stand-ins for the blobs that a real apply would upload first.
-    fn uploads(&self, state: &State, spec: &ProjectSpec) -> Vec<Command> {
+    fn uploads(&self, state: &State, spec: &ProjectSpec, is_restricted: bool) -> Vec<Command> {
+        let unknown = if is_restricted { unknown_blobs(state, spec) } else { BTreeSet::new() };
         let blobs = spec.services.values().flat_map(|service| service.blobs()).map(|(kind, _, digest)| (digest, kind));
-        let mut absent: BTreeMap<_, _> = blobs.filter(|(digest, _)| state.blob(digest).is_none()).collect();
+        let mut absent: BTreeMap<_, _> =
+            blobs.filter(|(digest, _)| state.blob(digest).is_none() || unknown.contains(digest)).collect();
         let announced = self.announced.among(|digest| absent.contains_key(digest));
         let upload = |(digest, kind)| Command::PutBlob { digest, kind, content: Content::Plain { bytes: Vec::new() } };
         announced.iter().filter_map(|digest| absent.remove_entry(digest)).map(upload).collect()

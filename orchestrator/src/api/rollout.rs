@@ -2,7 +2,7 @@
 
 use proto::cause::Cause;
 use proto::convert::{parsed, required};
-use proto::id::{ServiceKey, Slot};
+use proto::id::{ProjectName, ServiceKey, Slot};
 use proto::spec::{ServiceMode, ServiceSpec};
 use proto::states::SlotState;
 use proto::v1;
@@ -12,6 +12,7 @@ use tonic::Status;
 use super::Api;
 use super::changes::{applied, invalid};
 use super::refusal::{both, missing};
+use super::spec::admit_undo;
 use crate::access::CallContext;
 use crate::engine::explain::rollout::slots;
 use crate::engine::model::{Origin, Project, Release, Rollout, Service};
@@ -34,7 +35,11 @@ impl Api {
         };
         let (service, how): (ServiceKey, _) = both(required("service", request.service).map_err(invalid), how)?;
         let project = service.project.clone();
-        let outcome = self.change(call, request.request, Command::SteerRollout { service, how }).await?;
+        let command = Command::SteerRollout { service, how };
+        if matches!(how, Steer::Undo { .. }) {
+            admit_undo(&project, &command, &self.present())?;
+        }
+        let outcome = self.change(call, request.request, command).await?;
         let Outcome::Done { revision, changed } = outcome else { return applied(outcome) };
         let release = self.present().project(&project).map_or(0, |p| p.release);
         let (services, notices) = (Vec::new(), Vec::new());
@@ -46,8 +51,10 @@ impl Api {
         call: &CallContext,
         request: v1::UndoProjectRequest,
     ) -> Result<v1::ApplyProjectResponse, Status> {
-        let project = parsed("project", &request.project).map_err(invalid)?;
-        applied(self.change(call, request.request, Command::UndoProject { project, to: request.to_release }).await?)
+        let project: ProjectName = parsed("project", &request.project).map_err(invalid)?;
+        let command = Command::UndoProject { project: project.clone(), to: request.to_release };
+        admit_undo(&project, &command, &self.present())?;
+        applied(self.change(call, request.request, command).await?)
     }
 
     pub(super) fn history(&self, request: v1::GetHistoryRequest) -> Result<v1::GetHistoryResponse, Status> {

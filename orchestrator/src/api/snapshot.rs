@@ -11,6 +11,7 @@ use super::views::Views;
 use super::volume_view::volume_view;
 use crate::engine::State;
 use crate::engine::explain;
+use crate::engine::explain::forwards_of;
 use crate::engine::model::{Node, Project, Service, Task};
 use crate::engine::overlay::overlay_nodes;
 use crate::engine::placement::FreeCapacity;
@@ -96,7 +97,7 @@ fn published_ports(state: &State, service: &Service) -> Vec<v1::PublishedPort> {
     for port in &service.spec.ports {
         let mut bound_somewhere = false;
         for node in state.nodes() {
-            let status = node.conditions.forwards.iter().find(|f| f.service == service.key && f.port == *port);
+            let status = forwards_of(state, node).find(|f| f.service == service.key && f.port == *port);
             let Some(status) = status else { continue };
             bound_somewhere = true;
             ports.push(v1::PublishedPort {
@@ -155,7 +156,10 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
         subnet: format!("{}/{}", node.network.subnet, node.network.prefix),
         gateway: node.network.gateway.to_string(),
         tunnel,
-        conditions: Some((&node.conditions).into()),
+        conditions: Some(v1::NodeConditions {
+            forwards: forwards_of(state, node).map(Into::into).collect(),
+            ..(&node.conditions).into()
+        }),
         tasks: ledger.tasks(id),
         reserved: Some((&reserved).into()),
         reason: explained.reason,

@@ -7,7 +7,7 @@ use proto::hello::VOLUMES;
 use proto::hello::{ENDPOINT_CHANGES, has_feature};
 use proto::id::{NodeId, SessionId, TaskId};
 use proto::inventory::Inventory;
-use proto::limits::{LEASE_MS, NODE_ROUTES_MAX};
+use proto::limits::{LEASE_MS, NODE_ADDRESSES_MAX, NODE_ROUTES_MAX};
 use proto::node::{NodeConditions, NodeInfo};
 use proto::revision::Revision;
 use proto::task_state::TaskStatus;
@@ -29,7 +29,8 @@ use super::projections::{Projections, SharedTable};
 use super::{Inner, Line};
 use crate::access::{self, Caller};
 use crate::engine::{
-    ALERTS, Command, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, SHUTDOWNS, State, WIREGUARD,
+    ALERTS, Command, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, SHUTDOWNS, State,
+    WIREGUARD,
 };
 use crate::enrolment;
 use crate::leader::LeaseEvent;
@@ -156,7 +157,9 @@ async fn greet(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello) -> Re
 fn storable(info: NodeInfo, state: &State) -> NodeInfo {
     let routes =
         info.routes.iter().copied().take(if state.version() >= SHIPPING { NODE_ROUTES_MAX } else { 0 }).collect();
-    NodeInfo { wireguard: info.wireguard.filter(|_| state.version() >= WIREGUARD), routes, ..info }
+    let count = if state.version() >= ISOLATION { NODE_ADDRESSES_MAX } else { 0 };
+    let other_addresses = info.other_addresses.iter().copied().take(count).collect();
+    NodeInfo { wireguard: info.wireguard.filter(|_| state.version() >= WIREGUARD), routes, other_addresses, ..info }
 }
 
 fn unavailable(error: &ProposeError) -> Status {

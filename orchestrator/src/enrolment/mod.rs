@@ -148,7 +148,7 @@ impl Enrolment for EnrolmentService {
         self.check(&state, &request, who, &hash)?;
         let key = request.public_key.clone();
         let command = Command::Enrol { token: request.token, hash, who, key };
-        let asker = Asker { who: format!("token/{:016x}", request.token), from };
+        let asker = Asker { who: format!("token/{:016x}", request.token), from, project: None };
         let subject = match self.raft.propose_by(asker, None, command).await {
             Ok(Applied { outcome: Outcome::Enrolled { subject, .. }, .. }) => subject,
             Ok(Applied { outcome: Outcome::Rejected(rejection), .. }) => return Err(refused(&rejection)),

@@ -221,7 +221,7 @@ mod tests {
     }
 
     fn blob(kind: BlobKind, digest: BlobDigest, content: Content) -> Blob {
-        Blob { digest, kind, content, put_at: Time(0), modified: Revision(1) }
+        Blob { digest, kind, content, put_at: Time(0), modified: Revision(1), uploaded_for: Default::default() }
     }
 
     /// A secret, its digest and what it is sealed as.

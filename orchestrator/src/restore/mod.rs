@@ -74,7 +74,7 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
 }
 
 fn change(state: &mut State, command: Command) -> anyhow::Result<()> {
-    let by = Some(Asker { who: "local".to_owned(), from: String::new() });
+    let by = Some(Asker { who: "local".to_owned(), from: String::new(), project: None });
     match apply(state, &Stamped { at: state.clock(), wall: SystemClock::default().wall(), request: None, by, command })
     {
         Outcome::Rejected(why) => bail!(why),

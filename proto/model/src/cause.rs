@@ -14,6 +14,8 @@ pub const STOPPED_FROM_OUTSIDE: &str = "its container was stopped from outside";
 pub const DRIFTED: &str = "something had put a copy in the container's place";
 pub const DATA_BLOCKED: &str = "not started, to protect its data: ";
 pub const PROCESS_GONE: &str = "its process has exited, and Docker has not said how";
+/// In the problem of a port that is published on an address of another host.
+pub const NO_SUCH_ADDRESS: &str = "this host has no address";
 /// Begins a warning. From the second kill on, the count follows.
 pub const CHILD_KILLED: &str = "the kernel has killed a child process for lack of memory";
 

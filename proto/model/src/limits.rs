@@ -148,6 +148,8 @@ pub const PROJECT_SETTINGS_MAX: usize = 500;
 pub const PASSWORD_MAX_BYTES: usize = 16 * 1024;
 /// Routes of a host that its node reports.
 pub const NODE_ROUTES_MAX: usize = 256;
+/// The addresses that a node reports besides its first.
+pub const NODE_ADDRESSES_MAX: usize = 32;
 
 /// The alert channels of a cluster, and its silences.
 pub const ALERT_CHANNELS_MAX: usize = 100;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use crate::id::{NodeId, ServiceKey, TaskId};
 use crate::overlay::WireguardInfo;
@@ -21,6 +21,8 @@ pub const FEATURE_VOLUMES: &str = "volumes";
 pub const FEATURE_SERVER_HOST: &str = "server-host";
 /// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.
 pub const FEATURE_ENCRYPT: &str = "encrypt";
+/// Its gateway has a memory budget, and knows the other settings of version 0.3.0.
+pub const FEATURE_GATEWAY_BUDGET: &str = "gateway-budget";
 
 /// The host's kernel has no memory cgroup, so Docker ignores memory limits.
 pub const FEATURE_NO_MEMORY_CGROUP: &str = "no-memory-cgroup";
@@ -57,6 +59,9 @@ pub struct NodeInfo {
     /// The networks that the host has routes to, except those of containers. Since State version 11.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Cidr>,
+    /// The host's addresses besides `addresses`, except those on containers' networks. Since State version 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_addresses: Vec<Ipv4Addr>,
 }
 
 /// Node-level status that does not belong to any one task.

@@ -31,6 +31,9 @@ pub struct OverlayNode {
     /// An operator wants it empty, so its health URL fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
+    /// Further addresses from which its host may call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_addresses: Vec<Ipv4Addr>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,6 +135,7 @@ mod tests {
             address: Some(address.into()),
             up: true,
             wireguard: Some(WireguardInfo { public_key: WireguardKey([1; 32]), port: 7 }),
+            other_addresses: Vec::new(),
             encrypt,
             behind_nat: false,
             draining: false,

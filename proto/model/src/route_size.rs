@@ -1,7 +1,7 @@
 //! The size of a route as the protobuf message `Route`, computed without protobuf.
 //!
 //! Admission limits the sum of these sizes while it applies the log, so every version must get the same number.
-//! A test in `proto` compares it with the real encoding. All field numbers are below 16, so each tag is one byte.
+//! A test in `proto` compares it with the real encoding. A tag is one byte for a field number below 16, else two.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,8 @@ pub(crate) fn encoded_bytes(route: &Route) -> usize {
         + number(route.port)
         + number(route.proxy_protocol)
         + number(route.h2c)
+        + number(route.backend_tls)
+        + usize::from(route.backend_tls)
         + number(route.from_labels)
         + number(route.port_from_image)
         + route.idle_timeout_ms.map_or(0, varint)
@@ -36,7 +38,9 @@ fn middleware(middleware: &Middleware) -> usize {
             delimited(number(limit.average) + number(limit.period_ms) + number(limit.burst))
         }
         Middleware::BasicAuth(auth) => delimited(texts(&auth.users) + text(&auth.realm) + number(auth.remove_header)),
-        Middleware::ForwardAuth(auth) => delimited(text(&auth.url) + texts(&auth.copy_headers)),
+        Middleware::ForwardAuth(auth) => {
+            delimited(text(&auth.url) + texts(&auth.copy_headers) + texts(&auth.copy_cookies))
+        }
         Middleware::Redirect(to) => delimited(text(&to.pattern) + text(&to.replacement) + number(to.permanent)),
         Middleware::RewritePath(to) => delimited(text(&to.pattern) + text(&to.replacement)),
         Middleware::Headers(changes) => delimited(map(&changes.request) + map(&changes.response)),

@@ -2,6 +2,7 @@
 //!
 //! A package of its own, so that the proxy builds without gRPC. Does no I/O.
 
+mod footprint;
 mod middleware;
 pub mod rule;
 mod settings;
@@ -9,6 +10,7 @@ mod values;
 
 use serde::{Deserialize, Serialize};
 
+pub use footprint::*;
 pub use middleware::*;
 use rule::Rule;
 pub use settings::*;
@@ -35,6 +37,9 @@ pub struct Route {
     pub port_from_image: bool,
     /// Speak HTTP/2 to the container. gRPC calls do so in any case.
     pub h2c: bool,
+    /// Speak TLS to the container, whatever its certificate. Since State version 11.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub backend_tls: bool,
     /// Applied in this order.
     pub middlewares: Vec<Middleware>,
     /// The cookie that keeps a client with one task.
@@ -122,12 +127,21 @@ impl Route {
             (self.proxy_protocol > 0 && !passes_through, "only TLS passthrough can send a PROXY header"),
             (
                 passes_through
-                    && (reads_http || self.h2c || self.sticky_cookie.is_some() || self.idle_timeout_ms.is_some()),
+                    && (reads_http
+                        || self.h2c
+                        || self.backend_tls
+                        || self.sticky_cookie.is_some()
+                        || self.idle_timeout_ms.is_some()),
                 "TLS passthrough sees only the host and the client's address",
             ),
             (!self.certificate.is_empty() && !self.scheme.needs_certificate(), "this scheme uses no certificate"),
         ];
         faults.iter().find(|(applies, _)| *applies).map_or(Ok(rule), |(_, fault)| Err((*fault).to_owned()))
+    }
+
+    /// Whether it has a setting that version 0.2.0 cannot read.
+    pub fn needs_state_11(&self) -> bool {
+        self.backend_tls || self.forward_auths().any(|auth| !auth.copy_cookies.is_empty())
     }
 
     pub fn forward_auths(&self) -> impl Iterator<Item = &ForwardAuth> {
@@ -152,6 +166,16 @@ impl Route {
     pub fn own_certificate(&self, project: &str) -> Option<String> {
         self.certificate.first().map(|secret| format!("{project}/{}", secret.name))
     }
+}
+
+/// The bytes that the routes of one project take on each node, or why they are too many. A rule that cannot be read
+/// takes none.
+pub fn memory_of<'a>(routes: impl Iterator<Item = &'a Route>) -> Result<usize, String> {
+    let mut sum = Footprint::default();
+    for (rule, route) in routes.filter_map(|route| Some((route.rule.parse::<Rule>().ok()?, route))) {
+        sum.add(Footprint::of(&rule, &route.middlewares)?)?;
+    }
+    Ok(sum.bytes())
 }
 
 /// `*.example.com` for `shop.example.com`.

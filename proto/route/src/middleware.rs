@@ -62,6 +62,9 @@ pub struct ForwardAuth {
     pub url: String,
     /// Copied from its answer to the request.
     pub copy_headers: Vec<String>,
+    /// Cookies that its 2xx answer may set in the client. Since State version 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copy_cookies: Vec<String>,
 }
 
 /// Redirects if the whole URL matches; `replacement` may hold `${1}`.
@@ -177,6 +180,11 @@ impl BasicAuth {
 }
 
 impl ForwardAuth {
+    /// The URL's host, in lower case.
+    pub fn service_name(&self) -> Option<String> {
+        Some(self.uri().ok()?.host()?.to_ascii_lowercase())
+    }
+
     pub fn uri(&self) -> Result<Uri, String> {
         let is_service = |uri: &Uri| {
             let port = uri.port_u16().map(|port| format!(":{port}")).unwrap_or_default();

@@ -19,6 +19,9 @@ pub enum Rule {
     /// In lower case. `*.` stands for one label.
     Host(String),
     HostRegexp(Regex),
+    /// A plain name among the patterns of Traefik 2, as written. It matches like `Host`, but is claimed as a pattern,
+    /// because entries of the log were admitted that way.
+    HostAmongPatterns(String),
     Path(String),
     PathPrefix(String),
     PathRegexp(Regex),
@@ -46,7 +49,7 @@ impl Rule {
     pub fn matches(&self, input: &RuleInput<'_>) -> bool {
         let values = |name| input.headers.get_all(name).into_iter().map(|v| String::from_utf8_lossy(v.as_bytes()));
         match self {
-            Rule::Host(_) | Rule::HostRegexp(_) => self.may_match_host(input.host),
+            Rule::Host(_) | Rule::HostRegexp(_) | Rule::HostAmongPatterns(_) => self.may_match_host(input.host),
             Rule::Path(path) => input.path == path,
             Rule::PathPrefix(prefix) => input.path.starts_with(prefix),
             Rule::PathRegexp(pattern) => pattern.is_match(input.path),
@@ -68,6 +71,7 @@ impl Rule {
                 None => name == host,
             },
             Rule::HostRegexp(pattern) => pattern.is_match(host),
+            Rule::HostAmongPatterns(name) => name.trim_end_matches('.').eq_ignore_ascii_case(host),
             Rule::All(rules) => rules.iter().all(|rule| rule.may_match_host(host)),
             Rule::Any(rules) => rules.iter().any(|rule| rule.may_match_host(host)),
             _ => true,
@@ -80,6 +84,7 @@ impl Rule {
         let mut claims = match self {
             Rule::Host(name) => vec![name.clone()],
             Rule::HostRegexp(pattern) => vec![format!("~{pattern}")],
+            Rule::HostAmongPatterns(name) => vec![format!("~{name}")],
             Rule::Any(rules) => rules.iter().flat_map(Rule::claims).collect(),
             Rule::All(rules) => {
                 rules.iter().map(Rule::claims).find(|claims| claims.iter().all(|c| c != ANY_HOST)).unwrap_or_else(any)
@@ -100,14 +105,28 @@ impl Rule {
         }
     }
 
+    pub(crate) fn patterns(&self) -> Vec<&Regex> {
+        match self {
+            Rule::HostRegexp(pattern) | Rule::PathRegexp(pattern) | Rule::HeaderRegexp(_, pattern) => vec![pattern],
+            Rule::Not(rule) => rule.patterns(),
+            Rule::All(rules) | Rule::Any(rules) => rules.iter().flat_map(Rule::patterns).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     pub(crate) fn reads_http(&self) -> bool {
         match self {
-            Rule::Host(_) | Rule::HostRegexp(_) | Rule::ClientIp(_) => false,
+            Rule::Host(_) | Rule::HostRegexp(_) | Rule::HostAmongPatterns(_) | Rule::ClientIp(_) => false,
             Rule::Not(rule) => rule.reads_http(),
             Rule::All(rules) | Rule::Any(rules) => rules.iter().any(Rule::reads_http),
             _ => true,
         }
     }
+}
+
+/// Whether a claim is neither a wildcard, nor a pattern, nor [`ANY_HOST`].
+pub fn is_one_host(claim: &str) -> bool {
+    !claim.starts_with(['*', '~'])
 }
 
 impl FromStr for Rule {
@@ -188,7 +207,14 @@ fn matcher(name: &str, values: &[String]) -> Result<Rule, String> {
     let header = |name: &str| name.parse::<HeaderName>().map_err(|_| format!("`{name}` is not a header's name"));
     match (name.to_ascii_lowercase().as_str(), values) {
         ("host" | "hostheader" | "hostsni", _) => each(|value| host_name(value).map(Rule::Host)),
-        ("hostregexp" | "hostsniregexp", _) => each(|value| regex(&host_pattern(value)).map(Rule::HostRegexp)),
+        ("hostregexp" | "hostsniregexp", [value]) => regex(&host_pattern(value)).map(Rule::HostRegexp),
+        // Only Traefik 2 takes several values, and there one without a variable is a whole name.
+        ("hostregexp" | "hostsniregexp", _) => each(|value| {
+            if host_name(value).is_ok_and(|name| is_one_host(&name)) {
+                return Ok(Rule::HostAmongPatterns(value.to_owned()));
+            }
+            regex(&host_pattern(value)).map(Rule::HostRegexp)
+        }),
         ("path", _) => each(|value| path(value).map(Rule::Path)),
         ("pathprefix", _) => each(|value| path(value).map(Rule::PathPrefix)),
         ("pathregexp", _) => each(|value| regex(value).map(Rule::PathRegexp)),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use http::Uri;
+use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
 
 use crate::values::{address_ranges, comma_list};
@@ -11,6 +11,10 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// No browser trusts its certificates.
 pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 const VALUE_MAX_BYTES: usize = 16 << 10;
+const MEMORY_MIB: u32 = 192;
+const MEMORY_MIN_MIB: u32 = 32;
+/// The settings that travel in a form that the agents of version 0.2.0 refuse.
+pub const SETTINGS_SINCE_STATE_11: [&str; 2] = ["trusted-headers", "memory"];
 
 const SWITCH: &[(&str, bool)] = &[("on", true), ("off", false)];
 const LABELS: &[(&str, LabelRoutes)] =
@@ -32,6 +36,12 @@ pub struct GatewaySettings {
     pub access_log: Option<AccessLogFormat>,
     /// Load balancers whose `X-Forwarded-*` or PROXY headers are believed.
     pub trusted_proxies: Vec<String>,
+    /// Further `X-Forwarded-*` headers that they may send, such as one with a user's name. Since State version 11.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_headers: Vec<String>,
+    /// The memory of a data plane above which its gateway closes connections. Since State version 11.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_mib: Option<u32>,
     /// Connections from trusted proxies begin with a PROXY header.
     pub proxy_protocol: bool,
     pub acme: AcmeSettings,
@@ -83,6 +93,8 @@ impl Default for GatewaySettings {
             labels: LabelRoutes::Auto,
             access_log: None,
             trusted_proxies: Vec::new(),
+            trusted_headers: Vec::new(),
+            memory_mib: None,
             proxy_protocol: false,
             acme: AcmeSettings::default(),
         }
@@ -99,6 +111,8 @@ impl GatewaySettings {
             ("labels", word(LABELS, self.labels)),
             ("access-log", word(LOGS, self.access_log)),
             ("trusted-proxies", Some(self.trusted_proxies.join(",")).filter(|list| !list.is_empty())),
+            ("trusted-headers", Some(self.trusted_headers.join(",")).filter(|list| !list.is_empty())),
+            ("memory", Some(format!("{}m", self.memory_bytes() >> 20))),
             ("proxy-protocol", word(SWITCH, self.proxy_protocol)),
             ("acme", self.acme.directory.clone()),
             ("acme-email", self.acme.email.clone()),
@@ -143,6 +157,21 @@ impl GatewaySettings {
                 self.trusted_proxies = given.map(comma_list).unwrap_or_default();
                 address_ranges(&self.trusted_proxies)?;
             }
+            ("trusted-headers", _) => {
+                self.trusted_headers = given.map(|list| comma_list(&list.to_ascii_lowercase())).unwrap_or_default();
+                let is_valid = |name: &String| name.starts_with("x-forwarded-") && name.parse::<HeaderName>().is_ok();
+                if !self.trusted_headers.iter().all(is_valid) {
+                    return Err(
+                        "write names that begin with X-Forwarded-, or off; other headers pass anyway".to_owned()
+                    );
+                }
+            }
+            ("memory", _) => {
+                let size = |(unit, mib): (char, u32)| value.strip_suffix(unit)?.parse::<u32>().ok()?.checked_mul(mib);
+                let mib = [('m', 1), ('g', 1_024)].into_iter().find_map(size).filter(|mib| *mib >= MEMORY_MIN_MIB);
+                let mib = mib.ok_or_else(|| format!("write a size from {MEMORY_MIN_MIB}m on, such as 512m or 2g"))?;
+                self.memory_mib = Some(mib).filter(|mib| *mib != MEMORY_MIB);
+            }
             ("acme", "letsencrypt") => self.acme.directory = Some(LETS_ENCRYPT.to_owned()),
             ("acme", "letsencrypt-staging") => self.acme.directory = Some(LETS_ENCRYPT_STAGING.to_owned()),
             ("acme", _) => {
@@ -158,6 +187,10 @@ impl GatewaySettings {
             _ => return Err(format!("the settings are {}", Vec::from_iter(self.entries().into_keys()).join(", "))),
         }
         Ok(())
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        u64::from(self.memory_mib.unwrap_or(MEMORY_MIB)) << 20
     }
 
     /// `:8443`, or nothing for the scheme's usual port.

@@ -5,9 +5,12 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use regex_lite::{Regex, RegexBuilder};
 
+/// Of a pattern once it is compiled.
+pub(crate) const PATTERN_MAX_BYTES: usize = 64 << 10;
+
 /// Matches in linear time.
 pub fn regex(pattern: &str) -> Result<Regex, String> {
-    let built = RegexBuilder::new(pattern).size_limit(64 << 10).build();
+    let built = RegexBuilder::new(pattern).size_limit(PATTERN_MAX_BYTES).build();
     built.map_err(|error| format!("`{pattern}` is not a valid regular expression: {error}"))
 }
 

@@ -28,6 +28,7 @@ mirror!(OverlayNode {
     wireguard: message_if,
     encrypt: same,
     draining: same,
+    other_addresses: texts,
     behind_nat: same
 });
 mirror!(Ranges { containers: text, services: text });
@@ -40,6 +41,7 @@ mirror!(ServiceNetwork {
     expects_endpoint: same,
     on_lost_nodes: texts,
     fixed_addresses: via(addresses_to, addresses_from),
+    names_since: same,
 });
 
 fn addresses_to(addresses: &BTreeMap<String, Ipv4Addr>) -> BTreeMap<String, String> {

@@ -11,6 +11,7 @@ mirror!(NodeInfo {
     id: hex,
     hostname: same,
     routes: texts,
+    other_addresses: texts,
     agent_version: same,
     engine_version: same,
     os: same,

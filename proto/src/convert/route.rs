@@ -26,6 +26,7 @@ mirror!(Route {
     scheme: via(scheme_to, scheme_from),
     port: port_or_zero,
     h2c: same,
+    backend_tls: same,
     middlewares: list,
     sticky_cookie: same,
     idle_timeout_ms: same,
@@ -39,7 +40,7 @@ mirror!(Route {
 mirror!(RouteSecret { name: same, digest: same });
 mirror!(RateLimit { average: same, period_ms: same, burst: same });
 mirror!(BasicAuth { users: same, realm: same, remove_header: same });
-mirror!(ForwardAuth { url: same, copy_headers: same });
+mirror!(ForwardAuth { url: same, copy_headers: same, copy_cookies: same });
 mirror!(Redirect { pattern: same, replacement: same, permanent: same });
 mirror!(RewritePath { pattern: same, replacement: same });
 mirror!(HeaderChanges { request: same, response: same });
@@ -130,7 +131,7 @@ mod tests {
             Middleware::Allow(vec![text(), String::new()]),
             Middleware::RateLimit(RateLimit { average: small, period_ms: number, burst: small }),
             Middleware::BasicAuth(BasicAuth { users: texts(), realm: text(), remove_header: flag }),
-            Middleware::ForwardAuth(ForwardAuth { url: text(), copy_headers: texts() }),
+            Middleware::ForwardAuth(ForwardAuth { url: text(), copy_headers: texts(), copy_cookies: texts() }),
             Middleware::BodyLimit(number),
             Middleware::Redirect(Redirect { pattern: text(), replacement: text(), permanent: flag }),
             Middleware::RedirectToHttps(flag),
@@ -155,6 +156,7 @@ mod tests {
             port: number as u16,
             port_from_image: flag,
             h2c: flag,
+            backend_tls: flag,
             middlewares,
             sticky_cookie: Some(text()),
             idle_timeout_ms: Some(number),

@@ -125,6 +125,7 @@ fn table() -> EndpointTable {
             expects_endpoint: true,
             on_lost_nodes: vec![[10, 210, 2, 7].into()],
             fixed_addresses: Default::default(),
+            names_since: [("www@proxy".to_owned(), 7)].into(),
         },
         aliases: BTreeSet::from(["www".to_owned()]),
         links: BTreeMap::from([("database".to_owned(), "db".parse().expect("name"))]),
@@ -148,6 +149,7 @@ fn table() -> EndpointTable {
             address: Some([10, 0, 0, 3].into()),
             up: true,
             wireguard: node().wireguard,
+            other_addresses: node().other_addresses,
             encrypt: true,
             behind_nat: true,
             draining: true,
@@ -191,6 +193,7 @@ fn node() -> NodeInfo {
         addresses: vec!["fe80::1".parse().expect("address")],
         labels: pairs("disk", "fast"),
         features: ["ipv6".to_owned()].into(),
+        other_addresses: vec![[192, 0, 2, 8].into()],
         wireguard: Some(crate::overlay::WireguardInfo { public_key: crate::overlay::WireguardKey([7; 32]), port: 51 }),
         routes: Default::default(),
     }

@@ -20,6 +20,7 @@ pub fn node_info(id: NodeId, hostname: impl Into<String>) -> NodeInfo {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        other_addresses: Vec::new(),
         routes: Default::default(),
     }
 }

@@ -8,6 +8,7 @@ mod descriptors;
 mod disk_faults;
 mod earlier_data;
 mod elections;
+mod isolation;
 mod logs;
 mod many_changes;
 mod node_removal;

@@ -3,6 +3,7 @@
 mod council_sim;
 mod data_sim;
 mod fuzz;
+mod isolation;
 mod keys;
 mod manifests;
 mod plan_is_apply;

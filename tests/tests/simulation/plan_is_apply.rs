@@ -109,6 +109,7 @@ impl Cluster {
                     labels: BTreeMap::new(),
                     features: ["prepare".to_owned()].into(),
                     wireguard: None,
+                    other_addresses: Vec::new(),
                     routes: Default::default(),
                 },
             });
@@ -180,7 +181,7 @@ fn put(spec: ProjectSpec, prune: bool) -> Command {
 
 fn foresee(cluster: &Cluster, command: Command) -> Result<Preview, orchestrator::engine::Rejection> {
     let shop: ProjectName = "shop".parse().expect("a name");
-    preview(&cluster.state, Vec::new(), command, &shop, cluster.now, Wall(cluster.now.0))
+    preview(&cluster.state, None, Vec::new(), command, &shop, cluster.now, Wall(cluster.now.0))
 }
 
 /// What waits for something else to end first is foreseen, and not told as what happens at once.

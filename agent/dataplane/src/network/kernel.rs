@@ -14,7 +14,7 @@ use super::nftables::{self, Table};
 use super::overlay::{Overlay, Tunnel, smallest_mtu};
 use super::plan::{NetworkPlan, link_local};
 use super::routes::{self, NetDevice};
-use super::ruleset::{FORWARDER_MARK, Ruleset, expire_closed_connections, ruleset, table_names};
+use super::ruleset::{FORWARDER_MARK, Ruleset, expire_closed_connections, keep_udp_clients, ruleset, table_names};
 use super::service_elements::ServiceElements;
 use super::vxlan;
 use super::wireguard::{self, Launcher};
@@ -117,6 +117,7 @@ impl Kernel {
         let mut wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
         if *HAS_TIMEOUTS {
             expire_closed_connections(&mut wanted[0]);
+            keep_udp_clients(&mut wanted[0], plan);
         }
         let has_committed = match &old {
             Some(old) => nftables::update(&wanted, old)?,

@@ -23,7 +23,7 @@ pub struct Table {
     pub name: String,
     sets: BTreeMap<String, Set>,
     chains: BTreeMap<String, Chain>,
-    /// Conntrack timeouts for TCP over IPv4, by name. They never change, and go with the table.
+    /// Conntrack timeouts by name. They never change, and go with the table.
     pub(super) timeouts: BTreeMap<&'static str, &'static str>,
 }
 
@@ -83,8 +83,7 @@ impl Table {
     pub fn changes_since(&self, old: &Table) -> String {
         let (table, mut script) = (&self.name, String::new());
         for (name, policy) in self.timeouts.iter().filter(|(name, _)| !old.timeouts.contains_key(*name)) {
-            script +=
-                &format!("add ct timeout {table} {name} {{ protocol tcp; l3proto ip; policy = {{ {policy} }}; }}\n");
+            script += &format!("add ct timeout {table} {name} {{ {policy} }}\n");
         }
         for (name, set) in self.sets.iter().filter(|(name, _)| !old.sets.contains_key(*name)) {
             script += &format!("add {} {table} {name} {{ type {}; }}\n", set.keyword(), set.kind);

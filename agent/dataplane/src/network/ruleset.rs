@@ -151,8 +151,23 @@ fn fixed_addresses(table: &mut Table, plan: &NetworkPlan, elements: &ServiceElem
 /// When a container ends, Docker lists its conntrack entries and then deletes them by address and port. That would break
 /// a connection to another task, whose client has reused such a port in between.
 pub(super) fn expire_closed_connections(inet: &mut Table) {
-    inet.timeouts.insert("closed", "time_wait: 1, close: 1");
+    inet.timeouts.insert("closed", "protocol tcp; l3proto ip; policy = { time_wait: 1, close: 1 };");
     inet.prepend("translate", "meta l4proto tcp ct timeout set \"closed\"");
+}
+
+/// Makes conntrack remember a UDP client of a published port for as long as the forwarder does, instead of for 30 s.
+/// After that, a task's datagram to the client would count as a new connection to the outside.
+pub(super) fn keep_udp_clients(inet: &mut Table, plan: &NetworkPlan) {
+    let containers = plan.containers();
+    inet.timeouts.insert("udp_client", "protocol udp; l3proto ip; policy = { unreplied: 190, replied: 190 };");
+    inet.timeouts.insert("udp6_client", "protocol udp; l3proto ip6; policy = { unreplied: 190, replied: 190 };");
+    let rule = format!(
+        "meta l4proto udp ip saddr != {containers} ip daddr {containers} ct state new ct timeout set \"udp_client\""
+    );
+    inet.prepend("from_tunnel", &rule);
+    inet.prepend("output", &rule);
+    let to_container = "ip6 saddr != fe80::/10 ip6 daddr fe80::/64";
+    inet.prepend("output", &format!("meta l4proto udp {to_container} ct state new ct timeout set \"udp6_client\""));
 }
 
 /// Who may send to each of this node's tasks.
@@ -254,7 +269,11 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
         subnet.last()
     );
     table.chain("between_tasks", None, &rules);
-    table.chain("outbound", None, "ct direction reply accept\nip saddr @internal goto refuse");
+    // An answer to a client whom the forwarder has forgotten would leave with the container's own address.
+    let rules = "meta l4proto udp ct direction reply ct status & dnat == 0 ip saddr @separated drop
+         ct direction reply accept
+         ip saddr @internal goto refuse";
+    table.chain("outbound", None, rules);
     // What was translated on its way in is for a port that Docker publishes (`mode: host`).
     let rules = format!(
         "ct state established,related accept

@@ -35,7 +35,7 @@ pub fn ports(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Vec<(PortSpec, M
             cx.problem(
                 item.at,
                 format!("`{}` has more than {PORTS_PER_SERVICE_MAX} ports", field.path),
-                "publish fewer",
+                "publish fewer, or use `network_mode: host`, which needs no `ports`",
             );
             return Vec::new();
         }

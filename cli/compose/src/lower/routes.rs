@@ -53,6 +53,7 @@ fn route(
         port: port.or_else(|| only_port?.pop_first()).filter(|_| !redirects).unwrap_or(0),
         port_from_image: port.is_none() && known_ports(spec).is_empty() && !redirects,
         h2c: is_on(cx, &mut keys, "h2c"),
+        backend_tls: is_on(cx, &mut keys, "backend_tls"),
         middlewares: [protections(cx, &mut keys), changes(cx, &mut keys, prefix)].concat(),
         sticky_cookie: is_on(cx, &mut keys, "sticky").then(|| sticky_cookie(&field.path)),
         idle_timeout_ms: keys.take("idle_timeout").and_then(|f| cx.duration_ms(&f)),
@@ -189,9 +190,10 @@ fn origin(text: &str, with_credentials: bool) -> Result<String, String> {
 fn forward_auth(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
     let mut keys = cx.map_or(field, "a map such as {url: 'http://login:9091/verify'}")?;
     let url = keys.take("url").and_then(|f| cx.text(&f)).unwrap_or_default().to_owned();
-    let copy_headers = keys.take("copy_headers").map(|f| texts(cx, &f)).unwrap_or_default();
+    let [copy_headers, copy_cookies] =
+        ["copy_headers", "copy_cookies"].map(|key| keys.take(key).map(|f| texts(cx, &f)).unwrap_or_default());
     keys.finish(cx, &[]);
-    Some(Middleware::ForwardAuth(ForwardAuth { url, copy_headers }))
+    Some(Middleware::ForwardAuth(ForwardAuth { url, copy_headers, copy_cookies }))
 }
 
 /// Path and query are kept, unless the target has a path of its own.

@@ -6,8 +6,10 @@ pub mod data;
 pub(crate) mod directories;
 pub(crate) mod failover;
 pub(crate) mod fixed_addresses;
+pub(crate) mod forward_auth;
 pub mod labels;
 pub(crate) mod recovered_volumes;
+mod reserved_ports;
 pub(crate) mod routes;
 pub(crate) mod service_addresses;
 
@@ -37,6 +39,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);
     ports(state, spec, &mut problems);
+    reserved_ports::admit(state, spec, &mut problems);
     routes::admit(state, spec, &mut problems);
     recovered_volumes::admit(state, spec, &mut problems);
     fixed_addresses::admit(state, spec, &mut problems);
@@ -46,6 +49,11 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
 
 fn problem(field: &str, message: &str, hint: &str) -> FieldProblem {
     FieldProblem { field: field.to_owned(), message: message.to_owned(), hint: hint.to_owned() }
+}
+
+pub(crate) fn not_uploaded(service: &ServiceName, file: &str) -> FieldProblem {
+    let message = format!("the content of `{file}` has not been uploaded");
+    problem(&format!("services.{service}.files"), &message, "apply the file again; the content is sent with it")
 }
 
 fn admit_service(
@@ -76,12 +84,8 @@ fn admit_service(
             problems.push(problem(&at("volumes"), &message, "add it under the top level `volumes:`"));
         }
     }
-    for (_, name, digest) in service.blobs() {
-        if state.blob(&digest).is_none() {
-            let message = format!("the content of `{name}` has not been uploaded");
-            problems.push(problem(&at("files"), &message, "apply the file again; the content is sent with it"));
-        }
-    }
+    let missing = service.blobs().filter(|(_, _, digest)| state.blob(digest).is_none());
+    problems.extend(missing.map(|(_, file, _)| not_uploaded(name, file)));
     admit_network(spec, name, service, problems);
     admit_placement(state, &at("deploy.placement"), service, problems);
     for (dependency, how) in &service.depends_on {

@@ -1,6 +1,7 @@
 //! Admits routes: each is valid, and a host belongs to one project.
 
 use proto_model::id::{ServiceKey, ServiceName};
+use proto_model::node::FEATURE_GATEWAY_BUDGET;
 use proto_model::route::rule::ANY_HOST;
 use proto_model::route::{LabelRoutes, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name};
 use proto_model::spec::ProjectSpec;
@@ -133,5 +134,10 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
         ),
         _ => None,
     };
-    routes(after).filter_map(notice).collect()
+    let is_new = routes_of(spec).any(|(_, route)| route.needs_state_11());
+    let outdated = after.nodes().find(|node| is_new && !node.info.features.contains(FEATURE_GATEWAY_BUDGET));
+    let outdated = outdated.map(|node| {
+        format!("node {} ignores `backend_tls` and `copy_cookies`; upgrade the agent there", node.info.hostname)
+    });
+    routes(after).filter_map(notice).chain(outdated).collect()
 }

@@ -47,7 +47,7 @@ pub(super) fn record(state: &mut State, by: &Asker, command: &Command, outcome: 
         number: state.audit.made() + 1,
         revision: state.revision,
         at: state.wall,
-        by: Asker { who: short(&by.who), from: short(&by.from) },
+        by: Asker { who: short(&by.who), from: short(&by.from), project: None },
         call: short(&what.call),
         project: short(&what.project),
         object: short(&object),

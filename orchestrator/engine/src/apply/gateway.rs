@@ -1,5 +1,7 @@
 //! Changes the gateway's settings, and stores what the leader has got for its certificates.
 
+use proto_model::node::FEATURE_GATEWAY_BUDGET;
+use proto_model::route::{GatewaySettings, SETTINGS_SINCE_STATE_11};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ pub(super) fn change(state: &mut State, change: &GatewayChange) -> Outcome {
     let mut gateway = (*state.gateway).clone();
     match change {
         GatewayChange::Configure(changes) => {
-            if let Err(message) = configure(&mut gateway, changes) {
+            if let Err(message) = configure(&mut gateway, changes).and_then(|()| nodes_understand(state, changes)) {
                 let problem = FieldProblem { field: "settings".to_owned(), message, hint: String::new() };
                 return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
             }
@@ -53,6 +55,17 @@ fn configure(gateway: &mut GatewayState, changes: &BTreeMap<String, String>) -> 
         }
     }
     Ok(())
+}
+
+/// An agent that does not know a setting would refuse every later table of names and routes.
+fn nodes_understand(state: &State, changes: &BTreeMap<String, String>) -> Result<(), String> {
+    let defaults = GatewaySettings::default().entries();
+    let is_set = |name: &&str| changes.get(*name).is_some_and(|value| defaults.get(*name) != Some(value));
+    let outdated = state.nodes().find(|node| !node.info.features.contains(FEATURE_GATEWAY_BUDGET));
+    match SETTINGS_SINCE_STATE_11.into_iter().find(is_set).zip(outdated) {
+        Some((name, node)) => Err(format!("node {} does not know `{name}`; upgrade it first", node.info.hostname)),
+        None => Ok(()),
+    }
 }
 
 fn record(state: &mut State, name: &str, before: &ManagedCertificate, now: &ManagedCertificate) {

@@ -17,7 +17,7 @@ const NODE: NodeId = NodeId(7);
 
 /// A cluster with a node whose agent says `zone=a`.
 fn world() -> World {
-    let by = Asker { who: "operator/ada".to_owned(), from: "192.0.2.7:1".to_owned() };
+    let by = Asker { who: "operator/ada".to_owned(), from: "192.0.2.7:1".to_owned(), project: None };
     let mut world = World::of_version(FIRST_RELEASE, Some(by));
     world.done(Command::RegisterNode { info: info("a") });
     world
@@ -60,6 +60,7 @@ fn info(zone: &str) -> NodeInfo {
         labels: BTreeMap::from([("zone".to_owned(), zone.to_owned())]),
         features: BTreeSet::new(),
         wireguard: None,
+        other_addresses: Vec::new(),
         routes: Default::default(),
     }
 }

@@ -17,6 +17,7 @@ mod image_tests;
 #[cfg(test)]
 mod label_tests;
 mod lifecycle;
+mod names;
 mod node;
 #[cfg(test)]
 mod node_tests;
@@ -28,6 +29,7 @@ mod recovery;
 mod refusal;
 mod release;
 mod request;
+mod restricted;
 mod rollout;
 mod rollout_start;
 mod sealing;
@@ -64,7 +66,10 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.clock = state.clock.max(stamped.at);
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
     state.revision.0 += 1;
-    let outcome = dispatch(state, &stamped.command);
+    let outcome = match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
+        Some(project) => restricted::within(state, project, &stamped.command, dispatch),
+        None => dispatch(state, &stamped.command),
+    };
     if let Some(by) = &stamped.by {
         audit::record(state, by, &stamped.command, &outcome);
     }
@@ -109,6 +114,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
                 kind: *kind,
                 content: content.clone(),
                 put_at: state.clock,
+                uploaded_for: state.blob(digest).map(|known| known.uploaded_for.clone()).unwrap_or_default(),
                 modified: state.revision,
             };
             let changed = state.blobs.insert(digest.clone(), Arc::new(blob)).is_none();

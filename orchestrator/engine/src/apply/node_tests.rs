@@ -28,6 +28,7 @@ fn register(id: u64) -> Command {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        other_addresses: Vec::new(),
         routes: Default::default(),
     };
     Command::RegisterNode { info }

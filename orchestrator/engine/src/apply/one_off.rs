@@ -10,8 +10,9 @@ use super::refusal::{self, refused};
 use super::{done, release};
 use crate::model::service::whole_hash;
 use crate::model::{Lifecycle, RunOptions, Service, Volume};
+use crate::networks::has_named_network;
 use crate::outcome::{Outcome, Rejection};
-use crate::state::State;
+use crate::state::{ISOLATION, State};
 
 /// In one project. Each holds an address of its node until it is removed.
 const ONE_OFFS_MAX: usize = 100;
@@ -34,6 +35,8 @@ pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, option
         return refused(of, &format!("the project has {ONE_OFFS_MAX} one-off containers already"), hint);
     }
     let spec = spec(&original.spec, options);
+    let on_bridge = spec.container.isolation.is_on_bridge();
+    let is_dated = state.version() >= ISOLATION && (has_named_network(&spec) || !on_bridge);
     let service = Service {
         key: key.clone(),
         uid: state.uid(),
@@ -48,6 +51,7 @@ pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, option
         created_at: state.wall,
         modified: state.revision,
         address: None,
+        names_since: is_dated.then(BTreeMap::new),
     };
     state.record(key.to_string(), "service-created", format!("runs once, like {}", of.service));
     state.services.insert(key, Arc::new(service));

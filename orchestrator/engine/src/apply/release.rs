@@ -38,6 +38,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
+    let untouched = state.clone();
     notices.extend(super::volume::before_new_services(state, &spec));
     if may_change_data {
         notices.extend(admission::data::notices(state, &spec));
@@ -45,7 +46,12 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     let before = state.clone();
     let restarted = if let Origin::Restarted { services } = &origin { services.as_slice() } else { &[] };
     let services = put_services(state, &spec, next_release(present), restarted);
+    if let Some(problem) = admission::forward_auth::admit(&before, state, &spec) {
+        *state = untouched;
+        return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
+    }
     give_addresses(state, &spec);
+    super::names::date(&before, state, &spec);
     notices.extend(networks::notices(&before, state, &spec.name));
     notices.extend(stopping_first(state, &spec, &services));
     notices.extend(starting_empty(state, &spec));
@@ -209,6 +215,7 @@ fn put_service(
     let service = Service {
         uid: present.as_ref().map_or(state.uid(), |p| p.uid),
         address: present.as_ref().and_then(|p| p.address),
+        names_since: present.as_ref().and_then(|p| p.names_since.clone()),
         spec: Arc::new(wanted.clone()),
         volumes,
         generation: present.as_ref().map_or(1, |p| p.generation + u64::from(fresh)),

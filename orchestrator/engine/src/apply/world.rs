@@ -39,6 +39,7 @@ impl World {
             labels: BTreeMap::new(),
             features: features.iter().map(|feature| (*feature).to_owned()).collect(),
             wireguard: None,
+            other_addresses: Vec::new(),
             routes: Vec::new(),
         };
         self.done(Command::RegisterNode { info });

@@ -4,6 +4,7 @@
 
 use crate::placement::data::DataRules;
 use proto_model::assignment::Desired;
+use proto_model::cause::NO_SUCH_ADDRESS;
 use proto_model::cause::{Cause, WAITS_FOR_NODE};
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::node::ForwardStatus;
@@ -381,13 +382,22 @@ pub fn describe_unmet_dependencies(state: &State, service: &Service) -> String {
     waits.join("; ")
 }
 
+/// The published ports of a node, without those on an address that another node has instead.
+pub fn forwards_of<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a ForwardStatus> {
+    let is_bound = |wanted: &ForwardStatus| {
+        let mut all = state.nodes().filter(|other| other.is_up()).flat_map(|other| &other.conditions.forwards);
+        all.any(|f| f.service == wanted.service && f.port == wanted.port && !f.problem.contains(NO_SUCH_ADDRESS))
+    };
+    node.conditions.forwards.iter().filter(move |f| !f.problem.contains(NO_SUCH_ADDRESS) || !is_bound(f))
+}
+
 /// A published port that the node could not bind, if there is one.
-fn port_problem_of(node: &Node) -> Option<&ForwardStatus> {
-    node.conditions.forwards.iter().find(|f| !f.problem.is_empty())
+fn port_problem_of<'a>(state: &'a State, node: &'a Node) -> Option<&'a ForwardStatus> {
+    forwards_of(state, node).find(|f| !f.problem.is_empty())
 }
 
 /// A published port of the service that some node could not bind, if any.
 pub fn port_problem<'a>(state: &'a State, key: &ServiceKey) -> Option<&'a ForwardStatus> {
     let up = state.nodes().filter(|n| n.is_up());
-    up.flat_map(|n| n.conditions.forwards.iter()).find(|f| f.service == *key && !f.problem.is_empty())
+    up.flat_map(|node| forwards_of(state, node)).find(|f| f.service == *key && !f.problem.is_empty())
 }

@@ -102,13 +102,13 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         ),
     };
     let mut detail = running(state, &tasks);
-    detail.extend(conditions(node));
+    detail.extend(conditions(state, node));
     let warnings = [&node.conditions.certificate_problem, &node.conditions.disk_warning];
     detail.extend(warnings.into_iter().filter(|text| !text.is_empty()).cloned());
     detail.extend(node.conditions.gateway_problem.lines().map(|problem| format!("gateway: {problem}")));
     detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));
-    let next = match port_problem_of(node) {
+    let next = match port_problem_of(state, node) {
         Some(problem) if node.is_up() && next == NOTHING_TO_DO => {
             format!("its agent tries port {} again and publishes it as soon as it is free", problem.port.published)
         }
@@ -224,10 +224,10 @@ fn capped(mut lines: Vec<String>, what: &str) -> Vec<String> {
     lines
 }
 
-fn conditions(node: &Node) -> Vec<String> {
+fn conditions(state: &State, node: &Node) -> Vec<String> {
     let mut lines: Vec<String> =
         Some(node.conditions.network_problem.clone()).filter(|p| !p.is_empty()).into_iter().collect();
-    for forward in node.conditions.forwards.iter().filter(|f| !f.problem.is_empty()) {
+    for forward in super::forwards_of(state, node).filter(|f| !f.problem.is_empty()) {
         lines.push(format!(
             "port {} of {} is not published: {}",
             forward.port.published, forward.service, forward.problem

@@ -83,9 +83,18 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         (ready_tasks(state, key) == 0).then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
     };
     let of_auth = |auth| {
-        let cause = "forward auth names no service of this project or of a network that it shares";
-        let missing = || Some(verdict("unavailable", cause, "requests get 503 until that service exists"));
-        crate::gateway::auth_service(state, key, auth).map_or_else(missing, unready)
+        let (cause, next) = match crate::gateway::auth_candidates(state, key, auth)[..] {
+            [] => (
+                "forward auth names no service of this project or of a network that it shares".to_owned(),
+                "requests get 503 until that service exists",
+            ),
+            [first, .., last] if first.project != last.project => (
+                format!("forward auth names both {first} and {last}"),
+                "requests get 503 until its URL names the project, too, as in http://SERVICE.PROJECT:PORT/",
+            ),
+            [service, ..] => return unready(service),
+        };
+        Some(verdict("unavailable", &cause, next))
     };
     let found = unready(key)
         .filter(|_| route.port != 0 || route.port_from_image)
@@ -114,13 +123,16 @@ fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {
     (known.port == 0).then(|| verdict("unavailable", cause, "requests get 503"))
 }
 
-/// A node reports one problem a line. One about a certificate concerns only the routes that use it.
+/// A node reports one problem a line. One about a certificate concerns only the routes that use it, and one about a
+/// service only its project.
 fn of_nodes(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
     let names =
         Vec::from_iter(route.certificate_names().into_iter().chain(route.own_certificate(key.project.as_str())));
     let concerns = |line: &&str| {
         let about = line.strip_prefix("certificate `").and_then(|rest| rest.split_once('`'));
+        let project = line.strip_prefix("cannot serve ").and_then(|rest| rest.split_once('/'));
         about.is_none_or(|(about, _)| names.iter().any(|name| name == about))
+            && project.is_none_or(|(project, _)| project == key.project.as_str())
     };
     state.nodes().filter(|node| node.is_up()).find_map(|node| {
         let cause =

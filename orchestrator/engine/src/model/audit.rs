@@ -1,5 +1,6 @@
 //! The record types of the audit log.
 
+use proto_model::id::ProjectName;
 use proto_model::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,9 @@ pub struct Asker {
     pub who: String,
     /// `IP:PORT`, or the user and process behind a unix socket.
     pub from: String,
+    /// The one project that the caller is restricted to. Since State version 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<ProjectName>,
 }
 
 /// An audited event that changes nothing else: a secret access or a denied call.

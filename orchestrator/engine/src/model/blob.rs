@@ -1,9 +1,10 @@
 //! Content of configs and secrets, addressed by digest. Secrets are sealed before they reach a command.
 
-use proto_model::id::BlobDigest;
+use proto_model::id::{BlobDigest, ProjectName};
 use proto_model::revision::{Revision, Time};
 use proto_model::spec::BlobKind;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// One config's or secret's content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +17,9 @@ pub struct Blob {
     pub put_at: Time,
     /// The revision of the last upload.
     pub modified: Revision,
+    /// The projects whose restricted deployers have shown that they know the content. Since State version 11.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub uploaded_for: BTreeSet<ProjectName>,
 }
 
 /// A blob's bytes, in plaintext or encrypted.

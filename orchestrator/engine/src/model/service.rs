@@ -43,6 +43,10 @@ pub struct Service {
     /// The service address: given with the first spec that has `connectivity`, and kept from then on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub address: Option<Ipv4Addr>,
+    /// When it got each of its names, by `name_key`: on a shared network, the oldest claim to a name wins. `None` while
+    /// its project names no network, and for names from before State version 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub names_since: Option<BTreeMap<String, Revision>>,
 }
 
 impl Service {

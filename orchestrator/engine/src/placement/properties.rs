@@ -147,6 +147,7 @@ fn info(index: usize, host: &Host) -> NodeInfo {
         labels,
         features: BTreeSet::new(),
         wireguard: None,
+        other_addresses: Vec::new(),
         routes: Default::default(),
     }
 }

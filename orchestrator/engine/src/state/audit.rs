@@ -124,7 +124,7 @@ mod tests {
             number,
             revision: Revision(number),
             at: Wall(number),
-            by: Asker { who: "operator/ada".to_owned(), from: "192.0.2.1:9".to_owned() },
+            by: Asker { who: "operator/ada".to_owned(), from: "192.0.2.1:9".to_owned(), project: None },
             call: "ScaleService".to_owned(),
             project: String::new(),
             object: String::new(),

@@ -247,11 +247,29 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(super::sample_alerts::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::images().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));
+    all.extend(of_isolation());
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(
         "scale-service-by-5",
         Proposed { request: Some(REQUEST), by: Some(sample::asker()), command: scale },
     ));
+    all
+}
+
+fn of_isolation() -> Vec<Fixture> {
+    let (mut state, mut all, by) = (State::empty(), Vec::new(), Some(super::sample_isolation::deployer()));
+    let mut say = |command| {
+        apply(&mut state, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: by.clone(), command })
+    };
+    say(sample::every_command().remove(0).1);
+    say(orchestrator_engine::Command::RaiseVersion { to: 11 });
+    for (name, command) in super::sample_isolation::commands() {
+        let outcome = say(command.clone());
+        assert!(!matches!(outcome, orchestrator_engine::Outcome::Rejected(_)), "{name}: {outcome:?}");
+        all.push(proposed(name, Proposed { request: Some(REQUEST), by: by.clone(), command }));
+    }
+    assert!(state.services().all(|s| s.names_since.is_some()) && state.blobs().all(|b| !b.uploaded_for.is_empty()));
+    all.push(snapshot("isolation-11", state));
     all
 }
 

@@ -12,6 +12,7 @@ mod sample;
 mod sample_alerts;
 mod sample_data;
 mod sample_hosts;
+mod sample_isolation;
 mod sample_shipping;
 
 use std::path::Path;

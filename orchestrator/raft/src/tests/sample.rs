@@ -317,7 +317,7 @@ pub(super) fn history_with_an_audit() -> Vec<Command> {
 
 /// Who asks for what is to be in the audit.
 pub(super) fn asker() -> Asker {
-    Asker { who: "operator/ada".to_owned(), from: "192.0.2.7:40001".to_owned() }
+    Asker { who: "operator/ada".to_owned(), from: "192.0.2.7:40001".to_owned(), project: None }
 }
 
 fn note(refused: bool) -> AuditNote {
@@ -456,7 +456,7 @@ fn project() -> ProjectSpec {
     }
 }
 
-fn node() -> NodeInfo {
+pub(super) fn node() -> NodeInfo {
     NodeInfo {
         id: NodeId(1),
         hostname: "n1".to_owned(),
@@ -470,6 +470,7 @@ fn node() -> NodeInfo {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        other_addresses: Vec::new(),
         routes: Default::default(),
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 fn service(spec: ServiceSpec) -> Service {
     Service {
         address: None,
+        names_since: None,
         key: ServiceKey { project: "shop".parse().expect("a name"), service: "web".parse().expect("a name") },
         uid: Uid { epoch: Epoch(1), created: Revision(1) },
         spec_hash: replacement_hash(&spec, &BTreeMap::new()),

@@ -5,11 +5,13 @@
 mod defaults;
 mod values;
 
-use crate::access::Caller;
+use crate::access::CallContext;
 use crate::engine::admission::data::ownership::of_other_compose_projects;
+use crate::engine::model::Asker;
 use proto::convert::{ConvertError, required};
-use proto::id::ServiceKey;
+use proto::id::{ProjectName, ServiceKey};
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
+use proto::route::{CLUSTER_MEMORY_MAX, FEWER_PATTERNS, memory_of};
 use proto::spec::{ContainerSpec, ProjectSpec, Reservations, ServiceMode, ServiceSpec};
 use proto::v1;
 use std::sync::Arc;
@@ -28,8 +30,9 @@ const PROJECT_MAX_BYTES: usize = LOG_ENTRY_MAX_BYTES - 2_048;
 pub(super) fn admit(
     request: v1::ApplyProjectRequest,
     state: &State,
-    caller: &Caller,
+    call: &CallContext,
 ) -> Result<(Command, Vec<String>), Status> {
+    let caller = call.caller();
     let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, .. } = request;
     let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
     let notices = fill_defaults(&mut wire);
@@ -48,8 +51,12 @@ pub(super) fn admit(
         problems.extend(ungranted(&spec, state));
     }
     let kept = state.services_of(&spec.name).filter(|s| !prune && !spec.services.contains_key(&s.key.service));
-    let counts = spec.services.values().chain(kept.map(|s| &*s.spec)).map(|service| service.replicas);
-    problems.extend(too_many("project.services", counts));
+    let services = Vec::from_iter(spec.services.values().chain(kept.map(|s| &*s.spec)));
+    problems.extend(too_many("project.services", services.iter().map(|service| service.replicas)));
+    // Alone, and before the engine has compiled every pattern.
+    if let Err(message) = fits_gateway(&spec.name, &services, state) {
+        return Err(errors::invalid(vec![errors::problem("project.services", &message, FEWER_PATTERNS)]));
+    }
     let command = Command::PutProject { spec: Box::new(spec.for_version(state.version())), expected_release, prune };
     let bytes = rmp_serde::to_vec_named(&command).map_err(|e| errors::unexpected(&e))?.len();
     if bytes > PROJECT_MAX_BYTES {
@@ -60,8 +67,16 @@ pub(super) fn admit(
     if problems.is_empty() {
         return Ok((command, notices));
     }
-    problems.extend(inadmissible(command, state));
+    problems.extend(inadmissible(command, call.author(state.version()), state));
     Err(errors::invalid(problems))
+}
+
+/// The routes of an earlier release may not fit the cluster any more.
+pub(super) fn admit_undo(project: &ProjectName, command: &Command, state: &State) -> Result<(), Status> {
+    let (mut after, command) = (state.clone(), command.clone());
+    apply(&mut after, &Stamped { at: state.clock(), wall: state.wall(), request: None, by: None, command });
+    let services = Vec::from_iter(after.services_of(project).map(|service| &*service.spec));
+    fits_gateway(project, &services, state).map_err(Status::failed_precondition)
 }
 
 pub(super) fn admit_scale(key: &ServiceKey, replicas: u32, state: &State) -> Result<(), Status> {
@@ -81,6 +96,18 @@ fn ungranted(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
         errors::problem(&format!("project.services.{service}"), &format!("{what} needs a grant"), &hint)
     };
     proto::needs::missing_grants(spec, present, state.granted(&spec.name)).into_iter().map(problem).collect()
+}
+
+/// Every node holds the routes of all projects in memory. A change that needs no more than before always fits the cluster.
+fn fits_gateway(project: &ProjectName, services: &[&ServiceSpec], state: &State) -> Result<(), String> {
+    let wanted = memory_of(services.iter().flat_map(|service| &service.routes))?;
+    let present =
+        |name: &ProjectName| memory_of(state.services_of(name).flat_map(|service| &service.spec.routes)).unwrap_or(0);
+    let others = state.projects().map(|other| &other.name).filter(|name| *name != project);
+    if wanted > present(project) && wanted + others.map(present).sum::<usize>() > CLUSTER_MEMORY_MAX {
+        return Err(format!("the cluster's routes would need more than {} MiB on each node", CLUSTER_MEMORY_MAX >> 20));
+    }
+    Ok(())
 }
 
 /// Leaves out a count that is too high by itself: the engine names its service.
@@ -116,8 +143,8 @@ fn oversized(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
 }
 
 /// What the engine would add to the problems of a request that is refused anyway.
-fn inadmissible(command: Command, state: &State) -> Vec<v1::FieldProblem> {
-    let stamped = Stamped { at: state.clock(), wall: state.wall(), request: None, by: None, command };
+fn inadmissible(command: Command, by: Asker, state: &State) -> Vec<v1::FieldProblem> {
+    let stamped = Stamped { at: state.clock(), wall: state.wall(), request: None, by: Some(by), command };
     match apply(&mut state.clone(), &stamped) {
         Outcome::Rejected(Rejection::Inadmissible(problems)) => field_paths::located(&problems, field_paths::APPLY),
         _ => Vec::new(),

@@ -100,6 +100,14 @@ pub struct ServiceNetwork {
     /// Fixed addresses outside the cluster's range, by network. Each leads to the service from that network only.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fixed_addresses: BTreeMap<String, Ipv4Addr>,
+    /// The revision at which it got each name, by [`name_key`]; 0 without an entry. The oldest claim to a name wins.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub names_since: BTreeMap<String, u64>,
+}
+
+/// A name on a network.
+pub fn name_key(network: &str, name: &str) -> String {
+    format!("{name}@{network}")
 }
 
 impl ServiceNetwork {

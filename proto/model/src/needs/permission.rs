@@ -45,6 +45,8 @@ pub enum Permission {
     Runtime,
     /// Only a grant, for deployers: `cgroup_parent`.
     CgroupParent,
+    /// Only a grant, for deployers of one project: changes that reach into other projects.
+    CrossProject,
     /// Only for nodes: whatever the cluster's admin has granted to the container's project.
     Cluster,
 }
@@ -76,7 +78,7 @@ impl NodePolicy<'_> {
 
 impl Permission {
     /// All permissions, in the order used in help and documentation.
-    pub const ALL: [Permission; 19] = [
+    pub const ALL: [Permission; 20] = [
         Permission::Privileged,
         Permission::Devices,
         Permission::Capabilities,
@@ -95,6 +97,7 @@ impl Permission {
         Permission::RemoteLogging,
         Permission::Runtime,
         Permission::CgroupParent,
+        Permission::CrossProject,
         Permission::Cluster,
     ];
 
@@ -125,6 +128,7 @@ impl Permission {
             Permission::RemoteLogging => "allow.remote-logging",
             Permission::Runtime => "allow.runtime",
             Permission::CgroupParent => "allow.cgroup-parent",
+            Permission::CrossProject => "allow.cross-project",
             Permission::Cluster => "allow.cluster",
         }
     }
@@ -141,8 +145,10 @@ impl Permission {
 
     /// Parses a word of an agent's `--allow`.
     pub fn of_node(text: &str) -> Result<Permission, String> {
-        use Permission::{CgroupParent, RemoteLogging, Runtime};
-        Permission::among(text, |permission| !matches!(permission, RemoteLogging | Runtime | CgroupParent))
+        use Permission::{CgroupParent, CrossProject, RemoteLogging, Runtime};
+        Permission::among(text, |permission| {
+            !matches!(permission, RemoteLogging | Runtime | CgroupParent | CrossProject)
+        })
     }
 
     /// Parses a word that an admin can grant to a project.

@@ -259,6 +259,7 @@ pub fn service() -> ServiceSpec {
         drain_fixed: true,
         shared_storage: ["/mnt/nfs".to_owned()].into(),
         routes: vec![crate::route::Route {
+            backend_tls: false,
             middlewares: vec![crate::route::Middleware::COMPRESS],
             name: "web".into(),
             rule: "Host(`a.test`)".into(),

@@ -9,6 +9,8 @@ use super::ProjectSpec;
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
+/// The version that brought the fields within routes that `ADDED` does not list.
+const NEWER_ROUTES: u32 = 11;
 pub(super) const UNLESS_STOPPED: u32 = 11;
 
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
@@ -46,7 +48,13 @@ pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
     let written = serde_json::to_value(spec).ok();
     let fields = ADDED.iter().filter(|(path, _)| written.as_ref().is_none_or(|spec| has_field(spec, path)));
     let mut names = spec.services.iter().flat_map(|(name, service)| service.depends_on.keys().chain([name]));
-    fields.map(|(_, version)| *version).chain(names.any(|name| !name.is_plain()).then_some(NAMES)).max()
+    let mut routes = spec.services.values().flat_map(|service| &service.routes);
+    let of_routes = routes.any(|route| route.needs_state_11()).then_some(NEWER_ROUTES);
+    fields
+        .map(|(_, version)| *version)
+        .chain(names.any(|name| !name.is_plain()).then_some(NAMES))
+        .chain(of_routes)
+        .max()
 }
 
 fn has_field(value: &Value, path: &str) -> bool {

@@ -248,7 +248,11 @@ impl World {
         let (at, wall) = (self.cluster_now(), self.wall(None));
         let stamp = |p: &Proposal| {
             // Who sends a request id is an operator.
-            let by = p.request.map(|_| Asker { who: "operator/sim".to_owned(), from: "192.0.2.1:1".to_owned() });
+            let by = p.request.map(|_| Asker {
+                who: "operator/sim".to_owned(),
+                from: "192.0.2.1:1".to_owned(),
+                project: None,
+            });
             Stamped { at, wall, request: p.request, by, command: p.command.clone() }
         };
         let stamped: Vec<Stamped> = batch.iter().map(stamp).collect();

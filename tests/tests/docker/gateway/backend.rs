@@ -52,7 +52,12 @@ async fn answer(mut request: Request<Incoming>, at: SocketAddr, seen: Seen) -> i
     let response = match request.uri().path() {
         "/crash" => return Err(io::ErrorKind::Other.into()),
         "/hang" if at.ip().to_string() == "127.0.0.2" => std::future::pending().await,
-        "/verify" if request.headers().contains_key("cookie") => response.header("remote-user", "ann").body(full("")),
+        "/verify" if request.headers().contains_key("cookie") => {
+            let response = response.header("set-cookie", "s=renewed; Path=/").header("set-cookie", "private=1");
+            response.header("remote-user", "ann").body(full(""))
+        }
+        "/refuse" => response.status(401).body(full("")),
+        "/large" => response.body(full(Bytes::from_static(&[b'x'; 256 << 10]))),
         "/verify" => response.status(302).header("location", &request.headers()["x-forwarded-uri"]).body(full("")),
         "/echo" => response.body(request.into_body().boxed_unsync()),
         "/grpc" => {

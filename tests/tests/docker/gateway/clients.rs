@@ -17,7 +17,7 @@ pub fn websocket(mut stream: TcpStream, host: &str) -> TcpStream {
     write!(stream, "GET /socket HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
         .expect("open");
     let head = read_head(&mut BufReader::new(&stream)).expect("an answer");
-    assert!(head.starts_with("HTTP/1.1 101") && head.contains("upgrade: websocket"), "{head}");
+    assert!(head.starts_with("HTTP/1.1 101") && head.contains("Upgrade: websocket"), "{head}");
     stream
 }
 
@@ -82,7 +82,7 @@ fn one_connection(node: Ipv4Addr, config: &Arc<ClientConfig>, tally: &Tally) -> 
         stream.get_mut().write_all(format!("GET / HTTP/1.1\r\nHost: shop.test\r\n{end}").as_bytes())?;
         let head = read_head(&mut stream)?;
         let mut body =
-            vec![0; head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap_or("0").parse()?];
+            vec![0; head.lines().find_map(|line| line.strip_prefix("Content-Length: ")).unwrap_or("0").parse()?];
         stream.read_exact(&mut body)?;
         let body = String::from_utf8(body)?;
         anyhow::ensure!(head.starts_with("HTTP/1.1 200"), "{end:?}: {head}{body}");

@@ -5,9 +5,11 @@
 
 mod backend;
 mod clients;
+mod from_traefik;
 mod http2;
 mod labels;
 mod malformed;
+mod memory;
 mod own_proxy;
 mod pebble;
 mod protection;

@@ -25,8 +25,8 @@ fn the_most_specific_route_wins() {
         &["GET /beta/ ", "> cookie: a=1; b=2"],
     );
     site.check("https://www.a.test/x?y", &[" 308", "location: https://a.test/x?y\r"]);
-    site.check("http://a.test/x?y", &[" 308", "location: https://a.test/x?y\r"]);
-    site.check("http://h.test/", &["> x-in: a", "x-out: b", "!accept", "!content-type", "> x-forwarded-port: 80"]);
+    site.check("http://a.test/x?y", &[" 308", "Location: https://a.test/x?y\r"]);
+    site.check("http://h.test/", &["> x-in: a", "X-Out: b", "!accept", "!Content-Type", "> x-forwarded-port: 80"]);
     site.check("https://x.y.test/", &[" 404"]);
     site.check(
         "-I https://a.test/ http://h.test/",

@@ -11,6 +11,7 @@ mod docker_rules;
 mod encryption;
 mod many_services;
 mod modes;
+mod port_matrix;
 mod port_reuse;
 mod published_ports;
 mod reachability;

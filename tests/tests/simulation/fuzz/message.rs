@@ -269,6 +269,7 @@ fn state() -> State {
         labels: BTreeMap::new(),
         features: BTreeSet::new(),
         wireguard: None,
+        other_addresses: Vec::new(),
         routes: Default::default(),
     };
     for command in [

@@ -64,6 +64,8 @@ impl DnsServer {
         let failed = |error| DnsError::from_bind(config.address, error);
         let opened = config.sockets.open(format!("dns {}", config.address), || bind_both(config.address));
         let (mut udp, _registration) = opened.map_err(failed)?;
+        // Version 0.2.0 hands its listener over without this.
+        udp[0].set_reuse_port(config.address.port() == super::PORT).map_err(failed)?;
         let tcp = TcpListener::from_std(udp.remove(0).into()).map_err(failed)?;
         let udp = udp.into_iter().map(|socket| UdpSocket::from_std(socket.into()).map_err(failed));
         let (address, udp) = (tcp.local_addr().map_err(failed)?, udp.collect::<Result<_, _>>()?);
@@ -162,11 +164,16 @@ fn try_bind_both(wanted: SocketAddr) -> std::io::Result<Vec<Socket>> {
     let listener = socket(wanted, Type::STREAM)?;
     // Connections of a previous run that are still closing must not keep the port.
     listener.set_reuse_address(true)?;
+    // A service may publish this port on all addresses.
+    listener.set_reuse_port(wanted.port() == super::PORT)?;
     listener.bind(&wanted.into())?;
     listener.listen(128)?;
     let address = listener.local_addr()?.as_socket().unwrap_or(wanted);
     // Bind once without `SO_REUSEPORT` to detect a second agent, which would otherwise silently share the port.
-    socket(address, Type::DGRAM)?.bind(&address.into())?;
+    let probe = socket(address, Type::DGRAM)?;
+    probe.set_reuse_address(address.port() == super::PORT)?;
+    probe.bind(&address.into())?;
+    drop(probe);
     let count = std::thread::available_parallelism().map_or(1, usize::from).min(UDP_SOCKETS_MAX);
     std::iter::once(Ok(listener)).chain((0..count).map(|_| udp_socket(address))).collect()
 }

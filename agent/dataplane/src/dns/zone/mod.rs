@@ -77,8 +77,12 @@ struct Holder {
 struct Network {
     members: BTreeMap<ServiceKey, usize>,
     services: Names,
+    /// For each of those names, the revision at which its service got it.
+    since: HashMap<Vec<u8>, u64>,
     /// By `PROJECT-SERVICE`, the start of a container's name.
     containers: Names,
+    /// The same revision for the names of each service's containers.
+    containers_since: HashMap<usize, u64>,
 }
 
 // === impl Zone ===
@@ -147,51 +151,65 @@ impl Zone {
         match labels.split_last() {
             None => NameMeaning::Nothing,
             Some((project, [])) if self.projects.contains_key(*project) => NameMeaning::Exists,
-            Some((project, rest)) => self.find_in(project, rest, asker),
+            Some((project, rest)) => {
+                let own = asker.filter(|asker| &*asker.service.project == *project);
+                let found = self.find_in(project, rest, asker).or_else(|| self.find_shared(rest, own?));
+                found.unwrap_or(NameMeaning::Nothing)
+            }
         }
     }
 
-    /// Looks up a name without the zone suffix: first in the client's project, then as `[...] SERVICE PROJECT`. A miss
-    /// is forwarded upstream, because it may be an external name.
+    /// Looks up a name without the zone suffix: in the client's project, then as `[...] SERVICE PROJECT`, then on its
+    /// networks. A miss is forwarded upstream, because it may be an external name.
     fn find_short(&self, labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {
-        if let Some(own) = asker {
-            let found = self.find_in(&own.service.project, labels, asker);
-            if !matches!(found, NameMeaning::Nothing) {
-                return found;
-            }
-        }
-        match self.find_full(labels, asker) {
-            NameMeaning::Nothing | NameMeaning::Exists => NameMeaning::Outside,
-            found => found,
-        }
+        let qualified = || {
+            Some(self.find_full(labels, asker))
+                .filter(|found| !matches!(found, NameMeaning::Nothing | NameMeaning::Exists))
+        };
+        let own = asker.and_then(|own| self.find_in(&own.service.project, labels, asker));
+        own.or_else(qualified).or_else(|| self.find_shared(labels, asker?)).unwrap_or(NameMeaning::Outside)
     }
 
     /// Looks up a name in a project, among the services that share a network with the client. For the client's own project
-    /// its `links` come first, as in Compose, and other projects' services on its networks last.
-    fn find_in(&self, project: &[u8], labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {
-        let Some(names) = self.projects.get(project) else { return NameMeaning::Nothing };
-        let service = |names: &Names| {
-            let (at, before) = names.find(labels)?;
-            let found = self.visible(at, asker)?.find(&labels[..before], asker);
-            (!matches!(found, NameMeaning::Nothing)).then_some(found)
-        };
-        let container = |names: &Names| {
-            let (at, slot) = names.find_container(project, labels)?;
-            Some(self.visible(at, asker)?.slot(slot))
-        };
-        let of_stack = |names: &Names| {
-            let (at, before) = names.find_of_stack(project, labels)?;
-            let found = self.visible(at, asker)?.find(&labels[..before], asker);
-            (!matches!(found, NameMeaning::Nothing)).then_some(found)
-        };
+    /// its `links` come first, as in Compose.
+    fn find_in(&self, project: &[u8], labels: &[&[u8]], asker: Option<Asker<'_>>) -> Option<NameMeaning<'_>> {
+        let names = self.projects.get(project)?;
         let own = asker.map(|asker| asker.service).filter(|service| &*service.project == project);
-        let mut shared = own.iter().flat_map(|own| &own.networks).filter_map(|name| self.networks.get(name));
-        own.and_then(|own| service(&own.links))
-            .or_else(|| service(names))
-            .or_else(|| container(names))
-            .or_else(|| of_stack(names))
-            .or_else(|| shared.find_map(|on| service(&on.services).or_else(|| container(&on.containers))))
-            .unwrap_or(NameMeaning::Nothing)
+        own.and_then(|own| self.below(own.links.find(labels)?, labels, asker))
+            .or_else(|| self.below(names.find(labels)?, labels, asker))
+            .or_else(|| self.container(names.find_container(project, labels)?, asker))
+            .or_else(|| self.below(names.find_of_stack(project, labels)?, labels, asker))
+    }
+
+    /// Looks up a name among the services of all projects on the client's networks. The oldest claim wins.
+    fn find_shared(&self, labels: &[&[u8]], client: Asker<'_>) -> Option<NameMeaning<'_>> {
+        let service = |on: &Network| {
+            let (at, before) = on.services.find(labels)?;
+            let found = self.below((at, before), labels, Some(client))?;
+            Some((on.since.get(&labels[before..].join(&b'.')).copied(), found))
+        };
+        let container = |on: &Network| {
+            let (at, slot) = on.containers.find_container(&client.service.project, labels)?;
+            Some((on.containers_since.get(&at).copied(), self.container((at, slot), Some(client))?))
+        };
+        let networks = client.service.networks.iter().filter_map(|name| self.networks.get(name));
+        let found = networks.flat_map(|on| [service(on), container(on)]).flatten();
+        found.min_by_key(|(since, _)| *since).map(|(_, found)| found)
+    }
+
+    /// What the first labels, up to `before`, mean for the service at `at`.
+    fn below(
+        &self,
+        (at, before): (usize, usize),
+        labels: &[&[u8]],
+        asker: Option<Asker<'_>>,
+    ) -> Option<NameMeaning<'_>> {
+        Some(self.visible(at, asker)?.find(&labels[..before], asker))
+            .filter(|found| !matches!(found, NameMeaning::Nothing))
+    }
+
+    fn container(&self, (at, slot): (usize, u32), asker: Option<Asker<'_>>) -> Option<NameMeaning<'_>> {
+        Some(self.visible(at, asker)?.slot(slot)).filter(|found| !matches!(found, NameMeaning::Nothing))
     }
 
     /// A client that is no task, such as the host, sees every service.

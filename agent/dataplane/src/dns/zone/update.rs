@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use hickory_proto::rr::Name;
-use proto::endpoint::{Endpoint, EndpointState, EndpointTable, OPEN_NETWORK, ServiceEndpoints};
+use proto::endpoint::{Endpoint, EndpointState, EndpointTable, OPEN_NETWORK, ServiceEndpoints, name_key};
 use proto::id::{NodeId, ProjectName, ServiceKey};
 
 use super::{Holder, LocalClient, OwnView, Zone};
@@ -39,7 +39,8 @@ impl Zone {
                 Some(now) => self.put(key, now, node, own),
                 None => self.free(key),
             }
-            let [was, is] = versions.map(|version| version.map(|s| (&s.aliases, &s.links, &s.network.aliases)));
+            let [was, is] = versions
+                .map(|version| version.map(|s| (&s.aliases, &s.links, &s.network.aliases, &s.network.names_since)));
             if was != is {
                 projects.insert(&key.project);
                 networks.extend(versions.into_iter().flatten().flat_map(|service| service.network.names()));
@@ -130,17 +131,25 @@ impl Zone {
             self.networks.remove(name);
             return;
         };
-        (network.services, network.containers) = Default::default();
+        (network.services, network.containers, network.since, network.containers_since) = Default::default();
         let projects = || network.members.keys().map(|key| &key.project);
         if projects().next() == projects().next_back() {
             return;
         }
+        let mut claims = Vec::new();
         for (key, at) in &network.members {
-            network.services.insert(&key.service.in_dns(), *at);
-            network.containers.insert(&format!("{}-{}", key.project, key.service.in_dns()), *at);
+            let (own, on) = (key.service.in_dns().to_string(), &self.table.services[key].network);
+            network.containers.insert(&format!("{}-{own}", key.project), *at);
+            for (claim, is_alias) in on.aliases[name].iter().map(|alias| (alias.clone(), true)).chain([(own, false)]) {
+                claims.push((on.names_since.get(&name_key(name, &claim)).copied().unwrap_or(0), is_alias, claim, *at));
+            }
         }
-        for (key, at) in &network.members {
-            self.table.services[key].network.aliases[name].iter().for_each(|alias| network.services.insert(alias, *at));
+        // Among claims of one age, a service's own name comes before an alias, and then the alphabet decides.
+        claims.sort_by_key(|(since, is_alias, ..)| (*since, *is_alias));
+        for (since, is_alias, claim, at) in claims {
+            network.containers_since.extend((!is_alias).then_some((at, since)));
+            network.services.insert(&claim, at);
+            network.since.entry(claim.into_bytes()).or_insert(since);
         }
     }
 

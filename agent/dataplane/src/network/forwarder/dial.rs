@@ -1,7 +1,7 @@
 //! Connects to an endpoint from the client's own address (`IP_TRANSPARENT`), so that the container sees who calls.
 //!
 //! Clients on loopback or in the cluster's containers are shown as the node's gateway, as under Docker. So are IPv6
-//! clients of a program that listens on IPv4 only.
+//! clients of a program that listens on IPv4 only, and clients on the task's own host that enter through another node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,6 +26,15 @@ pub struct ReturnPath {
     pub bridge_index: u32,
     /// Process ids of the containers that have an IPv6 link-local address, by their IPv4 address.
     pub ipv6: BTreeMap<Ipv4Addr, i64>,
+    /// The addresses of the other nodes' hosts, each with the subnet of that node's containers.
+    pub hosts: Vec<(Ipv4Addr, Cidr)>,
+}
+
+impl ReturnPath {
+    /// A host drops what arrives from outside with one of its own addresses as the source.
+    fn is_host_of(&self, client: Ipv4Addr, task: Ipv4Addr) -> bool {
+        self.hosts.iter().any(|(host, subnet)| *host == client && subnet.contains(task))
+    }
 }
 
 /// Without a return path it connects from the node's own address.
@@ -71,7 +80,7 @@ impl Dialer {
         let (Some(path), IpAddr::V4(task)) = (&*path, endpoint.ip()) else { return None };
         match client.ip() {
             from if from.is_loopback() || !path.containers.contains(task) => None,
-            IpAddr::V4(from) => (!path.containers.contains(from)).then_some(endpoint),
+            IpAddr::V4(from) => (!path.containers.contains(from) && !path.is_host_of(from, task)).then_some(endpoint),
             IpAddr::V6(from) => (!from.is_unicast_link_local() && takes_ipv6(*path.ipv6.get(&task)?))
                 .then(|| SocketAddrV6::new(link_local(task), endpoint.port(), 0, path.bridge_index).into()),
         }

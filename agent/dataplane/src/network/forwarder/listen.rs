@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
+use proto::cause::NO_SUCH_ADDRESS;
 use proto::id::ServiceKey;
 use proto::spec::{PortRange, PortSpec, Protocol};
 use socket2::{Domain, Socket, Type};
@@ -40,6 +41,11 @@ fn udp(address: SocketAddr) -> io::Result<Socket> {
 fn new(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     socket.set_nonblocking(true)?;
+    // The node's resolver has this port on the bridge, and keeps it: the socket with the more specific address wins.
+    if address == (Ipv4Addr::UNSPECIFIED, crate::dns::PORT).into() {
+        socket.set_reuse_address(true)?;
+        socket.set_reuse_port(true)?;
+    }
     if address.is_ipv6() {
         // IPv4 has a socket of its own, so that clients and errors keep their family.
         socket.set_only_v6(true)?;
@@ -119,7 +125,7 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
         }
         ErrorKind::AddrNotAvailable => {
             let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
-            format!("{named}: this host has no address {ip}: add it or leave the address out to publish on all")
+            format!("{named}: {NO_SUCH_ADDRESS} {ip}: add it or leave the address out to publish on all")
         }
         _ => format!("{named} cannot be bound: {error}"),
     }

@@ -5,9 +5,9 @@
 //! Guarantees: a change never disturbs other listeners or open TCP connections. A port stays open while it moves to
 //! another service or target. A service keeps its old port until its new one is bound.
 //! Assumptions: the DNS zone knows which endpoints are ready.
-//! Caveats: the host's routing picks the source address of UDP replies.
 
 mod balance;
+mod datagram;
 mod dial;
 mod listen;
 mod relay;
@@ -157,7 +157,10 @@ impl Forwarder {
             holders.entry(ListenerKey::of(forward)).or_insert(forward);
         }
         // Update existing listeners first, so that a port conflict error names the port's current owner.
-        let (stay, new): (Vec<_>, Vec<_>) = holders.iter().partition(|(place, _)| self.listeners.contains_key(*place));
+        let (stay, mut new): (Vec<_>, Vec<_>) =
+            holders.iter().partition(|(place, _)| self.listeners.contains_key(*place));
+        // A service that takes any port of a range must not take the only one of another.
+        new.sort_by_key(|(place, _)| place.published == 0);
         let mut outcomes: BTreeMap<&ListenerKey, Result<u16, String>> = BTreeMap::new();
         for (place, holder) in stay.into_iter().chain(new) {
             let is_in_way = |other: &ListenerKey, listener: &Listener| {
@@ -239,6 +242,7 @@ impl Forwarder {
                 }
                 Protocol::Udp => {
                     let socket = UdpSocket::from_std(socket.into())?;
+                    datagram::prepare(&socket)?;
                     let port = udp::Port::new(socket, Arc::clone(&shared), sockets.clone(), stop.clone());
                     sockets.spawn(port.serve(handed_over));
                 }

@@ -17,11 +17,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Shared;
+use super::datagram::{self, Caller};
 
-/// Idle timeout of a flow.
-pub(super) const IDLE: Duration = Duration::from_secs(60);
-/// The shorter idle timeout of a flow that was a brief request and response, or that has been replaced.
-pub(super) const ANSWERED_IDLE: Duration = Duration::from_secs(10);
+/// Idle timeout of a flow. `ruleset` makes conntrack remember it for longer.
+pub(super) const IDLE: Duration = Duration::from_secs(180);
+/// The same for a brief request and response. A server may still call back, as a telephone exchange does.
+pub(super) const ANSWERED_IDLE: Duration = Duration::from_secs(120);
+/// The same for a flow whose client has a newer one.
+const REPLACED_IDLE: Duration = Duration::from_secs(10);
 /// A flow that is active for longer than this no longer counts as a single request and response.
 pub(super) const EXCHANGE_MAX: Duration = Duration::from_secs(2);
 /// Concurrent flows per socket. Each costs a file descriptor and a task.
@@ -41,7 +44,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(10);
 pub(super) struct Port {
     socket: UdpSocket,
     shared: Arc<Shared>,
-    flows: Mutex<HashMap<SocketAddr, Arc<Flow>>>,
+    flows: Mutex<HashMap<Caller, Arc<Flow>>>,
     places: Arc<Semaphore>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -50,7 +53,7 @@ pub(super) struct Port {
 /// The association between one client address and one endpoint.
 #[derive(Debug)]
 struct Flow {
-    client: SocketAddr,
+    client: Caller,
     endpoint: SocketAddr,
     socket: UdpSocket,
     begun: Instant,
@@ -87,7 +90,7 @@ impl Port {
                 biased;
                 () = self.stop.cancelled() => return,
                 () = handed_over.cancelled() => return,
-                received = self.socket.recv_from(&mut packet) => received,
+                received = datagram::receive(&self.socket, &mut packet) => received,
             };
             match received {
                 Ok((length, client)) => self.relay(&packet[..length], client).await,
@@ -100,7 +103,7 @@ impl Port {
     }
 
     /// Sends a packet on the client's flow. If the endpoint refuses it, retries once on a new flow.
-    async fn relay(self: &Arc<Port>, packet: &[u8], client: SocketAddr) {
+    async fn relay(self: &Arc<Port>, packet: &[u8], client: Caller) {
         for _ in 0..2 {
             let Some(flow) = self.flow(client).await else { return };
             flow.touch();
@@ -112,7 +115,7 @@ impl Port {
     }
 
     /// The client's flow, a new one if its endpoint no longer takes packets.
-    async fn flow(self: &Arc<Port>, client: SocketAddr) -> Option<Arc<Flow>> {
+    async fn flow(self: &Arc<Port>, client: Caller) -> Option<Arc<Flow>> {
         let known = self.flows.lock().unwrap_or_else(PoisonError::into_inner).get(&client).cloned();
         match known {
             Some(flow) if self.still_takes(flow.endpoint) => Some(flow),
@@ -129,7 +132,7 @@ impl Port {
         takes && route.target == endpoint.port()
     }
 
-    async fn open(self: &Arc<Port>, client: SocketAddr) -> Option<Arc<Flow>> {
+    async fn open(self: &Arc<Port>, client: Caller) -> Option<Arc<Flow>> {
         let endpoint = self.shared.one_target()?;
         let place = match Arc::clone(&self.places).try_acquire_owned() {
             Ok(place) => place,
@@ -138,7 +141,7 @@ impl Port {
                 timeout(ROOM_WITHIN, Arc::clone(&self.places).acquire_owned()).await.ok()?.ok()?
             }
         };
-        let socket = match self.shared.dialer.udp(client, endpoint).await {
+        let socket = match self.shared.dialer.udp(client.from, endpoint).await {
             Ok(socket) => socket,
             Err(error) => {
                 tracing::debug!(%endpoint, %error, "cannot reach an endpoint");
@@ -160,7 +163,7 @@ impl Port {
     /// Evicts the flows that are closest to expiry.
     fn make_room(&self) {
         let mut flows = self.flows.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut ends: Vec<(Instant, SocketAddr)> = flows.values().map(|flow| (flow.end(), flow.client)).collect();
+        let mut ends: Vec<(Instant, Caller)> = flows.values().map(|flow| (flow.end(), flow.client)).collect();
         if ends.len() > FLOWS_ENDED {
             ends.select_nth_unstable(FLOWS_ENDED);
         }
@@ -224,7 +227,7 @@ impl Flow {
         let is_exchange = heard.answered && heard.last - self.begun <= EXCHANGE_MAX;
         match heard {
             FlowActivity { ended: true, .. } => self.begun,
-            FlowActivity { replaced: true, last, .. } => last + ANSWERED_IDLE,
+            FlowActivity { replaced: true, last, .. } => last + REPLACED_IDLE,
             FlowActivity { last, .. } => last + if is_exchange { ANSWERED_IDLE } else { IDLE },
         }
     }
@@ -236,8 +239,8 @@ impl Flow {
             match self.socket.try_recv(&mut packet) {
                 Ok(length) => {
                     self.answered();
-                    if let Err(error) = from.try_send_to(&packet[..length], self.client) {
-                        tracing::debug!(client = %self.client, %error, "a reply was dropped");
+                    if let Err(error) = datagram::answer(from, &packet[..length], self.client) {
+                        tracing::debug!(client = %self.client.from, %error, "a reply was dropped");
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),

@@ -51,7 +51,7 @@ pub(super) fn read(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal
             options.number("minresponsebodybytes")?.map_or(Middleware::COMPRESS, Middleware::Compress)
         }
         "ipallowlist" | "ipwhitelist" => Middleware::Allow(options.list("sourcerange")),
-        "ratelimit" => rate_limit(options)?,
+        "ratelimit" => return rate_limit(options),
         "basicauth" => Middleware::BasicAuth(BasicAuth {
             users: options.list("users"),
             realm: options.text("realm").unwrap_or_default(),
@@ -63,20 +63,23 @@ pub(super) fn read(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal
             Middleware::ForwardAuth(ForwardAuth {
                 url: options.required("address")?,
                 copy_headers: options.list("authresponseheaders"),
+                copy_cookies: options.list("addauthcookiestoresponse"),
             })
         }
         _ => return Err(options.first.unsupported()),
     }])
 }
 
-fn rate_limit(options: &mut Options<'_>) -> Result<Middleware, Refusal> {
+/// An average of 0, which is also the default, means no limit.
+fn rate_limit(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal> {
     let period = options.text("period").unwrap_or_else(|| "1s".to_owned());
     let period_ms = duration_ms(&if period.parse::<u32>().is_ok() { period + "s" } else { period });
-    Ok(Middleware::RateLimit(RateLimit {
+    let limit = RateLimit {
         period_ms: period_ms.map_err(|why| options.first.refusal(&format!("`period`: {why}")))?,
         average: options.number("average")?.unwrap_or(0),
         burst: options.number("burst")?.unwrap_or(1),
-    }))
+    };
+    Ok(Vec::from_iter((limit.average > 0).then_some(Middleware::RateLimit(limit))))
 }
 
 /// Bodies are limited, but streamed.

@@ -10,7 +10,7 @@ mod traefik;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::route::rule::Rule;
-use proto_model::route::{Route, is_label_proxy};
+use proto_model::route::{FEWER_PATTERNS, Route, is_label_proxy, memory_of};
 
 use super::super::tree::{Mark, Node, Value};
 use super::model::Service;
@@ -61,6 +61,10 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
     traefik::read(&labelled, &mut findings);
     labelled.iter().enumerate().for_each(|(index, service)| others::read(index, service, &mut findings));
     settle(cx, findings, services);
+    let too_large = memory_of(services.iter().flat_map(|service| &service.spec.routes)).err();
+    if let Some((why, first)) = too_large.zip(services.iter().find(|service| !service.spec.routes.is_empty())) {
+        cx.problem(first.at, why, FEWER_PATTERNS);
+    }
 }
 
 fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: Findings<'_>, services: &mut [Service]) {

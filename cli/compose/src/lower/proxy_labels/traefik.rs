@@ -220,6 +220,7 @@ fn load_balancer(definition: &Definition<'_>, route: &mut Route) -> Result<(), R
     route.port = options.number("server.port")?.unwrap_or(0);
     route.proxy_protocol = options.number("proxyprotocol.version")?.unwrap_or(0);
     route.h2c = !options.accept("server.scheme", &["http"]) && options.accept("server.scheme", &["h2c"]);
+    route.backend_tls = options.accept("server.scheme", &["https"]);
     options.accept("passhostheader", &["true"]);
     let sticky =
         ["sticky", "sticky.cookie", "sticky.cookie.httponly", "sticky.cookie.secure"].map(|key| options.flag(key));

@@ -50,6 +50,7 @@ pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
         created_at: state.wall,
         modified: state.revision,
         address: None,
+        names_since: None,
     }
 }
 

@@ -175,7 +175,7 @@ impl Council {
             at: since.after_ms(now - began),
             wall,
             request: Some(p.ask.request).filter(|_| !matches!(p.way, Way::Nobody)),
-            by: Some(Asker { who: p.ask.asked.who.clone(), from: String::new() }),
+            by: Some(Asker { who: p.ask.asked.who.clone(), from: String::new(), project: None }),
             command: p.ask.command.clone(),
         });
         let stamped: Vec<Stamped> = stamped.collect();

@@ -1,0 +1,71 @@
+//! TLS towards a container that speaks nothing else.
+//!
+//! Its certificate is not checked: such programs make their own, and the cluster's network already decides who has an
+//! address.
+
+use std::io;
+use std::sync::{Arc, LazyLock};
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// For HTTP/1.1 and HTTP/2.
+static CONFIGS: LazyLock<[Result<Arc<ClientConfig>, Error>; 2]> = LazyLock::new(|| ["http/1.1", "h2"].map(config));
+
+pub async fn connect(stream: TcpStream, http2: bool) -> io::Result<TlsStream<TcpStream>> {
+    let config = CONFIGS[usize::from(http2)].clone().map_err(io::Error::other)?;
+    TlsConnector::from(config).connect(ServerName::from(stream.peer_addr()?.ip()), stream).await
+}
+
+fn config(protocol: &str) -> Result<Arc<ClientConfig>, Error> {
+    let builder =
+        ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions()?;
+    let mut config =
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate)).with_no_client_auth();
+    config.alpn_protocols = vec![protocol.into()];
+    Ok(Arc::new(config))
+}
+
+/// Reads no certificate at all, since many that programs make for themselves are not valid X.509 version 3.
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        default_provider().signature_verification_algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,36 @@
+//! Refuses a release after which a forward-auth URL would name services of several projects, and so none.
+
+use proto_model::id::ServiceKey;
+use proto_model::spec::ProjectSpec;
+
+use super::problem;
+use crate::gateway::{auth_candidates, is_ambiguous};
+use crate::outcome::FieldProblem;
+use crate::routes::routes;
+use crate::state::{ISOLATION, State};
+
+/// For a project whose services were just put. An ambiguity that was there before is left to `ctl why`.
+pub(crate) fn admit(before: &State, after: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
+    if after.version() < ISOLATION {
+        return None;
+    }
+    let mut all = routes(after).flat_map(|(key, route)| route.forward_auths().map(move |auth| (key, auth)));
+    all.find_map(|(key, auth)| {
+        let now = Some(auth_candidates(after, key, auth)).filter(|now| is_ambiguous(now))?;
+        let had =
+            before.service(key).is_some_and(|s| s.spec.routes.iter().any(|r| r.forward_auths().any(|a| a == auth)));
+        if had && is_ambiguous(&auth_candidates(before, key, auth)) {
+            return None;
+        }
+        let (name, field) = (auth.service_name()?, |key: &ServiceKey| format!("services.{}", key.service));
+        if key.project == spec.name {
+            let (first, last) = (now.first()?, now.last()?);
+            let message = format!("forward auth names `{name}`, which is both `{first}` and `{last}`");
+            let hint = format!("name the project, too, as in `{}.{}`", first.service, first.project);
+            return Some(problem(&field(key), &message, &hint));
+        }
+        let own = now.iter().find(|candidate| candidate.project == spec.name)?;
+        let message = format!("on a shared network, `{name}` is the forward-auth service of `{key}` already");
+        Some(problem(&field(own), &message, "choose another name, or leave that network"))
+    })
+}

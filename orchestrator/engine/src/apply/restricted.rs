@@ -1,0 +1,45 @@
+//! Holds the commands of a deployer who is restricted to one project to the rules of `isolation`.
+//!
+//! They are judged by their effect as they are applied, so neither an undo nor a race gets around them.
+
+use proto_model::id::ProjectName;
+use std::sync::Arc;
+
+use crate::command::Command;
+use crate::isolation;
+use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
+
+/// Dispatches the command, and takes it back if it has reached into another project.
+pub(super) fn within(
+    state: &mut State,
+    project: &ProjectName,
+    command: &Command,
+    dispatch: fn(&mut State, &Command) -> Outcome,
+) -> Outcome {
+    match command {
+        Command::PutBlob { digest, .. } => {
+            let outcome = dispatch(state, command);
+            if let (Outcome::Done { .. }, Some(blob)) = (&outcome, state.blobs.get_mut(digest)) {
+                Arc::make_mut(blob).uploaded_for.insert(project.clone());
+            }
+            return outcome;
+        }
+        Command::PutProject { spec, .. } => {
+            let unknown = isolation::unknown_contents(state, spec);
+            if !unknown.is_empty() {
+                return Outcome::Rejected(Rejection::Inadmissible(unknown));
+            }
+        }
+        Command::SteerRollout { .. } | Command::UndoProject { .. } => {}
+        _ => return dispatch(state, command),
+    }
+    let before = state.clone();
+    let outcome = dispatch(state, command);
+    let intrusions = isolation::intrusions(&before, state, project);
+    if intrusions.is_empty() {
+        return outcome;
+    }
+    *state = before;
+    Outcome::Rejected(Rejection::Inadmissible(intrusions))
+}

@@ -1,0 +1,60 @@
+//! Commands of a restricted deployer and what else keeps projects apart, known since version 11, under the names of their
+//! fixtures.
+
+use std::sync::Arc;
+
+use orchestrator_engine::Command;
+use orchestrator_engine::model::Asker;
+use orchestrator_engine::model::gateway::GatewayChange;
+use proto::node::NodeInfo;
+use proto::route::{ForwardAuth, Middleware, Route};
+use proto::spec::{BlobKind, Connectivity, ContainerSpec, NetworkAttachment, ProjectSpec, ServiceSpec};
+
+use super::sample::{asker, digest, node, sealed};
+
+pub(super) fn deployer() -> Asker {
+    Asker { project: "wiki".parse().ok(), ..asker() }
+}
+
+/// None is refused by a State of version 11 without nodes.
+pub(super) fn commands() -> Vec<(&'static str, Command)> {
+    let settings = [("memory", "1g"), ("trusted-headers", "X-Forwarded-User")];
+    let change = GatewayChange::Configure(settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+    let info = NodeInfo { other_addresses: vec![[192, 0, 2, 8].into()], ..node() };
+    vec![
+        ("gateway-memory-11", Command::ChangeGateway { change }),
+        ("node-addresses-11", Command::RegisterNode { info }),
+        ("put-blob-restricted-11", Command::PutBlob { digest: digest(9), kind: BlobKind::Secret, content: sealed() }),
+        ("put-project-shared-11", Command::PutProject { spec: Box::new(spec()), expected_release: None, prune: false }),
+    ]
+}
+
+fn spec() -> ProjectSpec {
+    let (url, copy_cookies) = ("http://login/".to_owned(), vec!["session".to_owned()]);
+    let route = Route {
+        name: "web".to_owned(),
+        rule: "Host(`wiki.test`)".to_owned(),
+        port: 443,
+        backend_tls: true,
+        middlewares: vec![Middleware::ForwardAuth(ForwardAuth { url, copy_headers: Vec::new(), copy_cookies })],
+        ..Route::default()
+    };
+    let shared = NetworkAttachment { name: Some("sso".to_owned()), external: true, ..NetworkAttachment::default() };
+    let service = ServiceSpec {
+        container: Arc::new(ContainerSpec { image: "wiki:1".to_owned(), ..ContainerSpec::default() }),
+        networks: ["sso".to_owned()].into(),
+        connectivity: Some(Connectivity {
+            networks: [("sso".to_owned(), shared)].into(),
+            endpoint_mode: Default::default(),
+        }),
+        routes: vec![route],
+        ..ServiceSpec::default()
+    };
+    ProjectSpec {
+        name: "wiki".parse().expect("a name"),
+        services: [("web".parse().expect("a name"), service)].into(),
+        volumes: Default::default(),
+        networks: ["sso".to_owned()].into(),
+        directories: Default::default(),
+    }
+}
