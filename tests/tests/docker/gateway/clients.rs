@@ -90,7 +90,7 @@ fn one_connection(node: Ipv4Addr, config: &Arc<ClientConfig>, tally: &Tally) -> 
         tally.releases.lock().expect("no panic").extend(body.split(',').next().map(str::to_owned));
         let chain = stream.get_ref().conn.peer_certificates().filter(|_| number == 0);
         tally.certificates.lock().expect("no panic").extend(chain.map(|chain| chain[0].to_vec()));
-        if head.contains("connection: close") {
+        if head.contains("Connection: close") {
             break;
         }
         std::thread::sleep(Duration::from_millis(tally.rest_ms.load(Relaxed)));

@@ -30,7 +30,7 @@ fn the_most_specific_route_wins() {
     site.check("https://x.y.test/", &[" 404"]);
     site.check(
         "-I https://a.test/ http://h.test/",
-        &["HTTP/2 200", "HTTP/1.1 200", "content-length: ", "!length: 0", "!curl"],
+        &["HTTP/2 200", "HTTP/1.1 200", "content-length: ", "!ength: 0", "!curl"],
     );
     site.check("-0 http://h.test/", &["HTTP/1.0 200", "GET / HTTP/1.1"]);
 }
