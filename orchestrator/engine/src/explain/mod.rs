@@ -382,13 +382,14 @@ pub fn describe_unmet_dependencies(state: &State, service: &Service) -> String {
     waits.join("; ")
 }
 
-/// The published ports of a node, without those on an address that another node has instead.
+/// The published ports of a node, without those on an address that another node has, or has not reported on yet.
 pub fn forwards_of<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a ForwardStatus> {
-    let is_bound = |wanted: &ForwardStatus| {
-        let mut all = state.nodes().filter(|other| other.is_up()).flat_map(|other| &other.conditions.forwards);
-        all.any(|f| f.service == wanted.service && f.port == wanted.port && !f.problem.contains(NO_SUCH_ADDRESS))
+    let lacks_address = |status: &ForwardStatus| status.problem.contains(NO_SUCH_ADDRESS);
+    let all_lack_it = move |wanted: &ForwardStatus| {
+        let agrees = |f: &ForwardStatus| f.service == wanted.service && f.port == wanted.port && lacks_address(f);
+        state.nodes().filter(|other| other.is_up()).all(|other| other.conditions.forwards.iter().any(agrees))
     };
-    node.conditions.forwards.iter().filter(move |f| !f.problem.contains(NO_SUCH_ADDRESS) || !is_bound(f))
+    node.conditions.forwards.iter().filter(move |status| !lacks_address(status) || all_lack_it(status))
 }
 
 /// A published port that the node could not bind, if there is one.
