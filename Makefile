@@ -32,7 +32,7 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network shipping idle"
+bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network routes shipping idle"
 	@packaging/bench $(PARTS)
 
 leftovers-before: ## note the state of this machine

@@ -115,6 +115,11 @@ impl Ingress {
         is_meant && self.failed_ports().contains(&true)
     }
 
+    /// Whether it listens, and on every port that it should.
+    pub fn has_all_ports(&self) -> bool {
+        self.ports.iter().any(Option::is_some) && !self.failed_ports().contains(&true)
+    }
+
     /// By entrypoint.
     fn failed_ports(&self) -> [bool; 2] {
         self.ports.each_ref().map(|port| problem(port).is_some())

@@ -53,15 +53,20 @@ pub async fn serve(
                 // In place: readers only borrow the zone.
                 zone.send_modify(|zone| plan.update_zone(Arc::make_mut(zone)));
             }
-            let zone = Arc::clone(&zone.borrow());
             // Rules before ports: a successor must not accept clients before it can pass their addresses on.
-            let mut now = rules.reconcile(&plan, Arc::clone(&zone)).await;
+            let names = Arc::clone(&zone.borrow());
+            let mut now = rules.reconcile(&plan, names).await;
             if let Err(failure) = resolver.follow(&plan) {
                 now.failure = failure;
             }
             now.forwards = forwarder.adjust(&plan.forwards).await;
             // Before the status confirms this table: a draining task is stopped on that word.
-            now.gateway_problem = ingress.as_mut().map(|ingress| ingress.follow(&plan, &zone)).unwrap_or_default();
+            now.gateway_problem =
+                ingress.as_mut().map(|ingress| ingress.follow(&plan, &zone.borrow())).unwrap_or_default();
+            let gateway = ingress.as_ref().filter(|ingress| ingress.has_all_ports()).map(|_| plan.network.gateway);
+            if zone.borrow().gateway != gateway {
+                zone.send_modify(|zone| Arc::make_mut(zone).gateway = gateway);
+            }
             let is_broken = !now.failure.is_empty() || ingress.as_ref().is_some_and(Ingress::lacks_port);
             if let Err(problem) = health.follow(&plan, is_broken) {
                 now.warning = problem;

@@ -15,7 +15,8 @@ use crate::upstream::Lease;
 #[derive(Debug)]
 pub enum Content {
     Own(Bytes),
-    Task(Incoming, Lease),
+    /// The body is hyper's, or else is read from the lease's direct connection.
+    Task(Option<Incoming>, Lease),
     Gzip(Box<Gzip>),
 }
 
@@ -23,7 +24,8 @@ impl Content {
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> NextFrame {
         match self {
             Content::Own(bytes) => Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(std::mem::take(bytes))))),
-            Content::Task(body, _) => Pin::new(body).poll_frame(cx).map_err(io::Error::other),
+            Content::Task(Some(body), _) => Pin::new(body).poll_frame(cx).map_err(io::Error::other),
+            Content::Task(None, lease) => lease.direct_mut().map_or(Poll::Ready(None), |direct| direct.poll_frame(cx)),
             Content::Gzip(gzip) => gzip.poll_frame(cx),
         }
     }
@@ -31,7 +33,8 @@ impl Content {
     pub fn length(&self) -> Option<u64> {
         match self {
             Content::Own(bytes) => Some(bytes.len() as u64),
-            Content::Task(body, _) => body.size_hint().exact(),
+            Content::Task(Some(body), _) => body.size_hint().exact(),
+            Content::Task(None, lease) => lease.direct()?.length(),
             Content::Gzip(_) => None,
         }
     }

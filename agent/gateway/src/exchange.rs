@@ -96,23 +96,30 @@ async fn respond(
     Ok(response)
 }
 
-/// Refuses a path whose route depends on how it is read, such as `//admin` beside a route for `/admin`.
+/// Refuses a path whose route depends on how it is read, such as `//admin` beside a route for `/admin`. If that is only
+/// for needless escapes, as in `/%61dmin`, the request goes on without them.
 pub fn choose_route<'t>(
     table: &'t RouteTable,
-    head: &Parts,
+    head: &mut Parts,
     host: &str,
     origin: Origin,
 ) -> Result<&'t Arc<ServedRoute>, ErrorPage> {
+    let (path, lenient) = (head.uri.path(), request::lenient_path(head.uri.path())?);
+    if table.is_too_costly(host, &lenient, &head.headers) || table.is_too_costly(host, path, &head.headers) {
+        return Err(ErrorPage::LONG_PATH);
+    }
     let schemes = &[RouteScheme::Http, RouteScheme::Https, RouteScheme::Passthrough][usize::from(origin.is_https)..];
     let find = |path: &str| {
         let input = RuleInput { host, path, method: &head.method, headers: &head.headers, client: origin.client };
         schemes.iter().find_map(|scheme| table.find(&input, *scheme))
     };
-    let (path, lenient) = (head.uri.path(), request::lenient_path(head.uri.path())?);
-    let route = find(path).ok_or(ErrorPage::NO_ROUTE)?;
-    if lenient != path && !find(&lenient).is_some_and(|other| Arc::ptr_eq(route, other)) {
-        return Err(ErrorPage::BAD_PATH);
+    let found = find(&lenient);
+    let agrees = |path: &str| path == lenient || find(path).map(Arc::as_ptr) == found.map(Arc::as_ptr);
+    if !agrees(path) {
+        head.uri =
+            request::normal_target(&head.uri).filter(|normal| agrees(normal.path())).ok_or(ErrorPage::BAD_PATH)?;
     }
+    let route = found.ok_or(ErrorPage::NO_ROUTE)?;
     if origin.is_https && route.config.route.scheme == RouteScheme::Passthrough {
         return Err(ErrorPage(StatusCode::MISDIRECTED_REQUEST, "This host needs a connection of its own."));
     }
@@ -144,7 +151,11 @@ async fn to_service(
     record.upload = body.upload();
     let forwarding = Forwarding {
         upstream: &route.upstream,
-        protocol: Protocol { http2: (config.h2c || is_grpc) && upgrade.is_none(), tls: config.backend_tls },
+        protocol: Protocol {
+            http2: (config.h2c || is_grpc) && upgrade.is_none(),
+            tls: config.backend_tls,
+            is_simple: record.upload.is_none() && upgrade.is_none(),
+        },
         idle_timeout: route.idle_timeout,
         sticky: config.sticky_cookie.as_deref().map(|cookie| (cookie, request.origin.is_https)),
     };
@@ -154,7 +165,7 @@ async fn to_service(
     }
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let tunnel = tokio::spawn(tunnel(upgrade.ok_or(ErrorPage::BAD_ANSWER)?, hyper::upgrade::on(&mut response)));
-        record.client.share.is_held_by(tunnel.abort_handle());
+        record.client.share.add_holder(tunnel.abort_handle());
     }
     Ok(response)
 }

@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::content::Content;
+use crate::direct::DirectError;
 use crate::error_page::ErrorPage;
 use crate::headers::{has_unknown_coding, header_value, remove_hop_by_hop};
 use crate::request::target;
@@ -114,7 +115,23 @@ impl Search {
     }
 }
 
-async fn send_once(sender: &mut Sender, head: &Parts, body: RequestBody) -> Result<Response<Incoming>, Failure> {
+async fn send_once(
+    sender: &mut Sender,
+    head: &Parts,
+    body: RequestBody,
+) -> Result<Response<Option<Incoming>>, Failure> {
+    let HttpSender::Direct(connection) = &mut sender.http else {
+        return Ok(Box::pin(send_by_hyper(sender, head, body)).await?.map(Some));
+    };
+    match connection.send(head).await {
+        Ok(response) => Ok(response.map(|()| None)),
+        Err(DirectError::NotSent) => Err(Failure::NotSent(body)),
+        Err(DirectError::Unanswered) => Err(Failure::Unanswered),
+        Err(DirectError::Malformed) => Err(Failure::Final(ErrorPage::BAD_ANSWER)),
+    }
+}
+
+async fn send_by_hyper(sender: &mut Sender, head: &Parts, body: RequestBody) -> Result<Response<Incoming>, Failure> {
     let mut request = Request::new(body);
     (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) =
         (head.method.clone(), head.uri.clone(), head.headers.clone());
@@ -138,6 +155,7 @@ async fn send_once(sender: &mut Sender, head: &Parts, body: RequestBody) -> Resu
     }
     let scheme = if sender.tls { "https" } else { "http" };
     let answer = match &mut sender.http {
+        HttpSender::Direct(_) => return Err(Failure::NotSent(request.into_body())),
         HttpSender::Http1(sender) => {
             if length.is_none() {
                 headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
@@ -183,7 +201,7 @@ async fn watch<T>(
 
 fn finish(
     how: &Forwarding<'_>,
-    mut response: Response<Incoming>,
+    mut response: Response<Option<Incoming>>,
     sticky: Option<&[u8]>,
     lease: Lease,
 ) -> Result<Response<Content>, ErrorPage> {

@@ -10,9 +10,9 @@
 //! 1. Serving: `server`, `exposition`, `connection`, `client_stream`, `tls`, `exchange`, `response_body`, `record`.
 //! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
 //!    `own_response`.
-//! 3. Tasks: `forward`, `content`, `upstream`, `backend_tls`, `request_body`.
+//! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`.
 //! 4. Counting: `clients`, `access_log`, `metrics`.
-//! 5. Protocols: `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
+//! 5. Protocols: `http1_codec`, `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
 //! 6. Basics: `limits`, `memory`, `stall`, `workers`, `config`, `lock`.
 //!
 //! # Guarantees
@@ -30,6 +30,7 @@ mod config;
 mod connection;
 mod content;
 mod cors;
+mod direct;
 mod error_page;
 mod exchange;
 mod exposition;
@@ -37,6 +38,7 @@ mod forward;
 #[cfg(test)]
 mod fuzz;
 mod headers;
+mod http1_codec;
 mod limits;
 mod lock;
 mod memory;

@@ -136,7 +136,7 @@ fn resident_bytes() -> Option<u64> {
 
 impl Share {
     /// Names a task that holds the connection's socket.
-    pub fn is_held_by(&self, task: AbortHandle) {
+    pub fn add_holder(&self, task: AbortHandle) {
         locked(&self.load.tasks).push(task);
     }
 

@@ -5,12 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::{CONNECTION, CONTENT_LENGTH, HOST, SET_COOKIE, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, HOST, SET_COOKIE, STRICT_TRANSPORT_SECURITY, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
 use ipnet::IpNet;
-use proto_route::{Cors, GatewaySettings, Middleware, address_ranges, header, regex, rule};
-use regex_lite::Regex;
+use proto_route::{Cors, GatewaySettings, Middleware, address_ranges, header, rule};
 
 use crate::basic_auth::PasswordCheck;
 use crate::compress;
@@ -24,7 +23,7 @@ use crate::own_response::{EarlyResponse, redirect, too_many_requests};
 use crate::rate_limit::RateLimiter;
 use crate::request::{Origin, lenient_path, target};
 use crate::request_body::RequestBody;
-use crate::rewrite::replace_all;
+use crate::rewrite::Pattern;
 use crate::upstream::{Protocol, Upstream};
 
 const AUTH_WITHIN: Duration = Duration::from_secs(30);
@@ -39,11 +38,11 @@ pub enum Step {
     BasicAuth(Box<PasswordCheck>),
     ForwardAuth(AuthService),
     BodyLimit(u64),
-    Redirect { pattern: Regex, replacement: String, permanent: bool },
+    Redirect { pattern: Pattern, replacement: String, permanent: bool },
     RedirectToHttps { permanent: bool },
     StripPrefix(Vec<String>),
-    RewritePath(Regex, String),
-    Headers { request: Headers, response: Headers },
+    RewritePath(Pattern, String),
+    Headers { request: Headers, response: Headers, plain_response: Headers },
     Cors(Cors),
     Compress(u64),
 }
@@ -90,19 +89,26 @@ impl Step {
                 Step::ForwardAuth(AuthService { upstream, url, copy_headers, copy_cookies: auth.copy_cookies })
             }
             Middleware::BodyLimit(bytes) => Step::BodyLimit(bytes),
-            Middleware::Redirect(to) => {
-                Step::Redirect { pattern: regex(&to.pattern)?, replacement: to.replacement, permanent: to.permanent }
-            }
+            Middleware::Redirect(to) => Step::Redirect {
+                pattern: Pattern::new(&to.pattern)?,
+                replacement: to.replacement,
+                permanent: to.permanent,
+            },
             Middleware::RedirectToHttps(permanent) => Step::RedirectToHttps { permanent },
             Middleware::StripPrefix(prefixes) => {
                 Step::StripPrefix(prefixes.iter().map(|p| rule::path(p)).collect::<Result<_, _>>()?)
             }
-            Middleware::RewritePath(rewrite) => Step::RewritePath(regex(&rewrite.pattern)?, rewrite.replacement),
+            Middleware::RewritePath(rewrite) => Step::RewritePath(Pattern::new(&rewrite.pattern)?, rewrite.replacement),
             Middleware::Headers(changes) => {
-                Step::Headers { request: headers(changes.request)?, response: headers(changes.response)? }
+                let response: Headers = headers(changes.response)?;
+                let is_plain =
+                    |(name, _): &&(HeaderName, _)| !changes.hsts_https_only || name != STRICT_TRANSPORT_SECURITY;
+                let plain_response = response.iter().filter(is_plain).cloned().collect();
+                Step::Headers { request: headers(changes.request)?, response, plain_response }
             }
             Middleware::Cors(rules) => Step::Cors(rules),
             Middleware::Compress(bytes) => Step::Compress(bytes),
+            Middleware::Named(name) => return Err(format!("the servers did not resolve the middleware `{name}`")),
         })
     }
 
@@ -127,7 +133,7 @@ impl Step {
             }
             Step::Redirect { pattern, replacement, permanent } => {
                 let url = request.url();
-                return match replace_all(pattern, &url, replacement) {
+                return match pattern.replace_all(&url, replacement) {
                     Ok(location) => Some(redirect(location.filter(|location| *location != url)?, *permanent)),
                     Err(page) => Some(page.into()),
                 };
@@ -145,7 +151,10 @@ impl Step {
 
     pub fn after(&self, request: &RoutedRequest<'_>, response: &mut Response<Content>) {
         match self {
-            Step::Headers { response: changes, .. } => change(response.headers_mut(), changes),
+            Step::Headers { response: changes, .. } if request.origin.is_https => {
+                change(response.headers_mut(), changes)
+            }
+            Step::Headers { plain_response: changes, .. } => change(response.headers_mut(), changes),
             Step::Cors(rules) => cors::allow(rules, request.head, response.headers_mut()),
             Step::Compress(min_bytes) => compress::apply(response, request.accepts_gzip, *min_bytes),
             _ => {}
@@ -176,20 +185,21 @@ impl RoutedRequest<'_> {
     /// Whole segments only: `/apiadmin` must not become `/admin`.
     fn strip_prefix(&mut self, prefixes: &[String]) -> EarlyResponse {
         let uri = self.head.uri.clone();
-        let (prefix, rest) = prefixes.iter().map(|prefix| prefix.trim_end_matches('/')).find_map(|prefix| {
-            Some((prefix, uri.path().strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))?))
+        let (prefix, rest) = prefixes.iter().find_map(|prefix| {
+            let is_whole = |rest: &&str| rest.is_empty() || rest.starts_with('/') || prefix.ends_with('/');
+            Some((prefix, uri.path().strip_prefix(prefix).filter(is_whole)?))
         })?;
-        self.head.headers.insert("x-forwarded-prefix", header_value(prefix.to_owned()));
+        self.head.headers.insert("x-forwarded-prefix", header_value(prefix.clone()));
         self.set_path(rest)
     }
 
     /// As in Traefik, the service is told of the earlier path, unless that only got a prefix.
-    fn rewrite_path(&mut self, pattern: &Regex, replacement: &str) -> EarlyResponse {
-        let path = match replace_all(pattern, self.head.uri.path(), replacement) {
+    fn rewrite_path(&mut self, pattern: &Pattern, replacement: &str) -> EarlyResponse {
+        let path = match pattern.replace_all(self.head.uri.path(), replacement) {
             Ok(path) => path?,
             Err(page) => return Some(page.into()),
         };
-        if pattern.as_str() != "^" {
+        if pattern.regex.as_str() != "^" {
             self.head.headers.insert("x-replaced-path", header_value(self.head.uri.path().to_owned()));
         }
         self.set_path(&path)
@@ -235,8 +245,15 @@ impl AuthService {
         ] {
             question.headers.insert(name, header_value(value.to_owned()));
         }
-        let how = Forwarding { upstream, protocol: Protocol::default(), idle_timeout: AUTH_WITHIN, sticky: None };
-        let answer = forward::send(&how, &question, RequestBody::default()).await?;
+        let how = Forwarding {
+            upstream,
+            protocol: Protocol { is_simple: true, ..Protocol::default() },
+            idle_timeout: AUTH_WITHIN,
+            sticky: None,
+        };
+        let answer = forward::send(&how, &question, RequestBody::default()).await;
+        let answer =
+            answer.map_err(|page| ErrorPage(page.0, "The service that forward auth names does not answer."))?;
         if !answer.status().is_success() {
             return if answer.status().is_informational() { Err(ErrorPage::BAD_ANSWER) } else { Ok(Some(answer)) };
         }

@@ -74,7 +74,13 @@ fn settle_host(head: &mut Parts) -> Option<String> {
     }
     if let Some(authority) = head.uri.authority() {
         head.headers.insert(HOST, authority.as_str().parse().ok()?);
-        head.uri = Uri::from(head.uri.path_and_query()?.clone());
+        let target = head.uri.path_and_query()?;
+        // The target of `http://a.test?x` lacks its slash.
+        head.uri = if target.as_str().starts_with('?') {
+            format!("/{}", target.as_str()).parse().ok()?
+        } else {
+            target.clone().into()
+        };
     }
     let (host, port) = split_port(head.headers.get(HOST)?.to_str().ok()?);
     let host = host.strip_suffix('.').unwrap_or(host);
@@ -101,7 +107,9 @@ pub fn lenient_path(path: &str) -> Result<Cow<'_, str>, ErrorPage> {
         return Ok(Cow::Borrowed(path));
     }
     let mut plain = String::with_capacity(path.len());
-    for segment in unescaped(path).ok_or(ErrorPage::BAD_PATH)?.split(['/', '\\']) {
+    for segment in
+        unescaped(path, |byte| byte.is_ascii_graphic() && byte != b'%').ok_or(ErrorPage::BAD_PATH)?.split(['/', '\\'])
+    {
         if !plain.ends_with('/') {
             plain.push('/');
         }
@@ -113,14 +121,20 @@ pub fn lenient_path(path: &str) -> Result<Cow<'_, str>, ErrorPage> {
     Ok(Cow::Owned(plain))
 }
 
-/// Only `%` and what is not printable ASCII stay escaped.
-fn unescaped(path: &str) -> Option<String> {
+/// The same target, with the path escaped only where it must be, in capitals (RFC 3986, 6.2.2).
+pub fn normal_target(uri: &Uri) -> Option<Uri> {
+    let path = unescaped(uri.path(), |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))?;
+    uri.query().map_or_else(|| path.parse(), |query| format!("{path}?{query}").parse()).ok()
+}
+
+/// Decodes the escapes of the bytes that are `plain`, and escapes what is not printable ASCII.
+fn unescaped(path: &str, plain: impl Fn(u8) -> bool) -> Option<String> {
     let (mut bytes, mut text) = (path.bytes(), String::with_capacity(path.len()));
-    while let Some(byte) = bytes.next() {
+    while let Some(first) = bytes.next() {
         let mut digit = || char::from(bytes.next()?).to_digit(16);
-        match if byte == b'%' { (digit()? * 16 + digit()?) as u8 } else { byte } {
+        match if first == b'%' { (digit()? * 16 + digit()?) as u8 } else { first } {
             0 => return None,
-            byte if byte.is_ascii_graphic() && byte != b'%' => text.push(byte.into()),
+            byte if plain(byte) || (first != b'%' && byte.is_ascii_graphic()) => text.push(byte.into()),
             byte => write!(text, "%{byte:02X}").ok()?,
         }
     }

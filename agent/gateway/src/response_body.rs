@@ -58,7 +58,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         match &self.content {
             // Trailers may follow the last byte.
-            Content::Task(body, _) => body.is_end_stream(),
+            Content::Task(Some(body), _) => body.is_end_stream(),
             other => other.length() == Some(0),
         }
     }

@@ -132,7 +132,7 @@ fn assign(
         stream = TcpStream::from_std(stream.into_std()?)?;
     }
     let share = Arc::clone(&permit.share);
-    share.is_held_by(worker.spawn(connection::serve(Arc::clone(frontend), stream, peer, permit)).abort_handle());
+    share.add_holder(worker.spawn(connection::serve(Arc::clone(frontend), stream, peer, permit)).abort_handle());
     share.charge(START_BYTES);
     Ok(())
 }

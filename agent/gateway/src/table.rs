@@ -8,14 +8,17 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
 use proto_route::rule::{Rule, RuleInput, host_name, is_one_host};
-use proto_route::{FALLBACK_CERTIFICATE, FEWER_PATTERNS, Footprint, RouteScheme, address_ranges, wildcard_of};
+use proto_route::{
+    FALLBACK_CERTIFICATE, FEWER_PATTERNS, Footprint, RouteScheme, address_ranges, states_of, wildcard_of,
+};
 use rustls::sign::CertifiedKey;
 
 use crate::certificate::certified_key;
 use crate::config::{GatewayConfig, RouteConfig};
-use crate::limits::IDLE_TIMEOUT;
+use crate::limits::{IDLE_TIMEOUT, ROUTING_STEPS_MAX};
 use crate::middleware::Step;
 use crate::upstream::Upstream;
 
@@ -42,10 +45,11 @@ pub struct RouteTable {
     /// By service and port.
     pub upstreams: BTreeMap<(String, u16), Arc<Upstream>>,
     pub has_passthrough: bool,
+    has_patterns: bool,
     /// By service and name.
     routes: BTreeMap<(String, String), Arc<ServedRoute>>,
     /// By host or wildcard, the highest priority first.
-    by_host: HashMap<String, Arc<[Arc<ServedRoute>]>>,
+    by_host: HashMap<String, Vec<Arc<ServedRoute>>>,
     other_hosts: Vec<Arc<ServedRoute>>,
     certificates: HashMap<String, Arc<CertifiedKey>>,
     certificate_without_name: Option<Arc<CertifiedKey>>,
@@ -61,8 +65,17 @@ pub struct ServedRoute {
     rule: Rule,
     claims: Vec<String>,
     footprint: Footprint,
+    /// The states of the rule's patterns: of those for the path, and of those for headers.
+    states: [usize; 2],
     /// Its service, and those of forward auth.
     upstreams: Vec<(String, u16)>,
+}
+
+impl ServedRoute {
+    /// Routes for host patterns of all projects are in one list. One must not spend time on the requests of another.
+    fn is_worth_trying(&self, host: &str) -> bool {
+        self.states == [0; 2] || self.rule.may_match_host(host)
+    }
 }
 
 impl RouteTable {
@@ -97,6 +110,7 @@ impl RouteTable {
         }
         // The route that is missing may be the one with the login.
         table.routes.retain(|(service, _), _| !unreadable.contains(service));
+        table.has_patterns = table.routes.values().any(|route| route.states != [0; 2]);
         table.index();
         // Their hosts must not fall to a wider route of another project.
         let unserved =
@@ -127,6 +141,10 @@ impl RouteTable {
     fn compile(&mut self, config: &RouteConfig, before: &RouteTable) -> Result<ServedRoute, String> {
         let (route, rule, mut upstreams) = (&config.route, config.route.check()?, Vec::new());
         let footprint = Footprint::of(&rule, &route.middlewares)?;
+        let mut states = [0; 2];
+        for matcher in rule.patterns().into_iter().filter(|matcher| !matches!(matcher, Rule::HostRegexp(_))) {
+            states[usize::from(matches!(matcher, Rule::HeaderRegexp(..)))] += matcher.pattern().map_or(0, states_of);
+        }
         let mut upstream = |service: &str, port| {
             upstreams.push((service.to_owned(), port));
             self.upstream(service, port, before)
@@ -134,6 +152,7 @@ impl RouteTable {
         let steps = route.middlewares.iter().map(|middleware| Step::new(middleware, config, &mut upstream));
         Ok(ServedRoute {
             config: config.clone(),
+            states,
             steps: steps.collect::<Result<_, _>>()?,
             upstream: upstream(&config.service, route.port),
             idle_timeout: route.idle_timeout_ms.map_or(IDLE_TIMEOUT, Duration::from_millis),
@@ -194,6 +213,16 @@ impl RouteTable {
             .map_or(&self.other_hosts[..], |routes| routes)
     }
 
+    /// Whether the host's patterns could take too long on this path and these headers.
+    pub fn is_too_costly(&self, host: &str, path: &str, headers: &HeaderMap) -> bool {
+        self.has_patterns && {
+            let header_bytes = headers.values().map(HeaderValue::len).sum::<usize>();
+            let steps = |route: &Arc<ServedRoute>| route.states[0] * path.len() + route.states[1] * header_bytes;
+            self.candidates(host).iter().filter(|route| route.is_worth_trying(host)).map(steps).sum::<usize>()
+                > ROUTING_STEPS_MAX
+        }
+    }
+
     /// The best route for a request that came by `scheme`.
     pub fn find(&self, input: &RuleInput<'_>, scheme: RouteScheme) -> Option<&Arc<ServedRoute>> {
         let fits = |route: &proto_route::Route| match (route.scheme, scheme) {
@@ -202,7 +231,9 @@ impl RouteTable {
             (RouteScheme::Https, RouteScheme::Http) => !route.from_labels,
             (served, asked) => served == asked,
         };
-        self.candidates(input.host).iter().find(|route| fits(&route.config.route) && route.rule.matches(input))
+        self.candidates(input.host)
+            .iter()
+            .find(|route| fits(&route.config.route) && route.is_worth_trying(input.host) && route.rule.matches(input))
     }
 
     pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {

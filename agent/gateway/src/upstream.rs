@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::config::Endpoints;
+use crate::direct::DirectConnection;
 use crate::limits::BUFFER_BYTES;
 use crate::lock::locked;
 use crate::metrics::RequestMetrics;
@@ -64,6 +65,14 @@ struct Pool {
 pub struct Protocol {
     pub http2: bool,
     pub tls: bool,
+    /// The request has neither a body nor an upgrade.
+    pub is_simple: bool,
+}
+
+impl Protocol {
+    fn is_direct(self) -> bool {
+        self.is_simple && !self.http2 && !self.tls
+    }
 }
 
 #[derive(Debug)]
@@ -74,6 +83,7 @@ pub struct Sender {
 
 #[derive(Debug)]
 pub enum HttpSender {
+    Direct(Box<DirectConnection>),
     Http1(http1::SendRequest<RequestBody>),
     Http2(http2::SendRequest<RequestBody>),
 }
@@ -172,16 +182,19 @@ impl Backend {
         let found = idle.iter().rposition(|(sender, _)| {
             sender.tls == protocol.tls
                 && match &sender.http {
-                    HttpSender::Http1(sender) => !protocol.http2 && sender.is_ready(),
+                    HttpSender::Direct(connection) => protocol.is_direct() && connection.is_ready(),
+                    HttpSender::Http1(sender) => !protocol.is_direct() && !protocol.http2 && sender.is_ready(),
                     HttpSender::Http2(sender) => protocol.http2 && sender.is_ready(),
                 }
         })?;
         (can_repeat || idle[found].1.elapsed() < SURELY_OPEN_FOR).then(|| idle.remove(found).0)
     }
 
-    pub async fn new_connection(&self, Protocol { http2, tls }: Protocol) -> Option<Sender> {
-        let stream = self.connect().await.ok()?;
-        if !tls {
+    pub async fn new_connection(&self, protocol: Protocol) -> Option<Sender> {
+        let (stream, Protocol { http2, tls, .. }) = (self.connect().await.ok()?, protocol);
+        if protocol.is_direct() {
+            return Some(Sender { http: HttpSender::Direct(Box::new(DirectConnection::new(stream))), tls });
+        } else if !tls {
             return Some(Sender { http: handshake(stream, http2).await?, tls });
         }
         let secured = tokio::time::timeout(TLS_WITHIN, Box::pin(backend_tls::connect(stream, http2))).await;
@@ -209,14 +222,26 @@ async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 impl Sender {
     fn is_closed(&self) -> bool {
         match &self.http {
+            HttpSender::Direct(connection) => !connection.is_ready(),
             HttpSender::Http1(sender) => sender.is_closed(),
             HttpSender::Http2(sender) => sender.is_closed(),
         }
     }
 }
 
+impl Lease {
+    pub fn direct(&self) -> Option<&DirectConnection> {
+        if let HttpSender::Direct(connection) = &self.sender.as_ref()?.http { Some(connection) } else { None }
+    }
+
+    pub fn direct_mut(&mut self) -> Option<&mut DirectConnection> {
+        if let HttpSender::Direct(connection) = &mut self.sender.as_mut()?.http { Some(connection) } else { None }
+    }
+}
+
 impl Drop for Lease {
     fn drop(&mut self) {
+        self.direct_mut().into_iter().for_each(DirectConnection::skip_received);
         let idle = &mut self.backend.pool.own().idle;
         if let Some(sender) = self.sender.take().filter(|s| !s.is_closed() && !self.backend.is_removed.load(Relaxed)) {
             idle.drain(..usize::from(idle.len() >= IDLE_MAX));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use agent_dataplane::network::plan::Certificates;
 use gateway::CertificatePem;
@@ -14,6 +14,8 @@ use tokio::sync::watch;
 use crate::files::BlobSource;
 
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// While many are fetched. For each change, the data plane builds its table of all routes anew.
+const PUBLISH_EVERY: Duration = Duration::from_millis(500);
 
 pub async fn fetch(
     mut tables: watch::Receiver<Arc<EndpointTable>>,
@@ -26,13 +28,21 @@ pub async fn fetch(
         for (name, _) in fetched.extract_if(.., |name, _| !wanted.has_certificate(name)) {
             certificates.send_modify(|all| _ = all.remove(&name));
         }
+        let (mut new, mut published_at) = (Vec::new(), Instant::now());
+        let publish = |new: &mut Vec<(String, CertificatePem)>| {
+            certificates.send_if_modified(|all| {
+                let is_changed = !new.is_empty();
+                all.extend(new.drain(..));
+                is_changed
+            })
+        };
         for source in &wanted.certificates {
             if fetched.get(&source.name) == Some(&source.blobs) {
                 continue;
             }
             match pem(&*server, source).await {
                 Ok(pem) => {
-                    certificates.send_modify(|all| _ = all.insert(source.name.clone(), pem));
+                    new.push((source.name.clone(), pem));
                     fetched.insert(source.name.clone(), source.blobs.clone());
                 }
                 Err(error) => {
@@ -40,7 +50,12 @@ pub async fn fetch(
                     has_failed = true;
                 }
             }
+            if published_at.elapsed() >= PUBLISH_EVERY {
+                publish(&mut new);
+                published_at = Instant::now();
+            }
         }
+        publish(&mut new);
         if has_failed {
             tokio::time::sleep(AGAIN_AFTER).await;
         } else if tables.wait_for(|table| table.gateway != wanted).await.is_err() {

@@ -12,6 +12,7 @@ use agent_dataplane::network::plan::Interface;
 use agent_dataplane::protocol::DataplaneStatus;
 use agent_dataplane::publish::publish;
 use proto::assignment::{Assignment, AssignmentSet, Desired};
+use proto::endpoint::EndpointTable;
 use proto::id::TaskId;
 use proto::ranges::Ranges;
 use tokio::sync::watch;
@@ -29,6 +30,7 @@ type Configured = BTreeMap<Ipv4Addr, (NamespaceSetup, Interface)>;
 pub async fn set_up(
     mut accepted: Accepted,
     mut views: watch::Receiver<View>,
+    tables: watch::Receiver<Arc<EndpointTable>>,
     status: watch::Receiver<Option<DataplaneStatus>>,
     interfaces: watch::Sender<Option<BTreeMap<Ipv4Addr, Interface>>>,
 ) {
@@ -36,8 +38,10 @@ pub async fn set_up(
     loop {
         let (set, view) = (accepted.borrow_and_update().clone(), views.borrow_and_update().clone());
         if let (Some(set), Some(pids), Some(bridge)) = (set, view.pids, view.bridge) {
-            let tunnelled = status.borrow().as_ref().and_then(|status| status.tunnelled);
-            let work = tokio::task::spawn_blocking(move || set_up_missing(done, &set, &pids, &bridge, tunnelled));
+            let (tunnelled, ranges) =
+                (status.borrow().as_ref().and_then(|status| status.tunnelled), tables.borrow().ranges);
+            let work =
+                tokio::task::spawn_blocking(move || set_up_missing(done, &set, &pids, &bridge, tunnelled, ranges));
             done = work.await.unwrap_or_default();
             publish(&interfaces, Some(done.iter().map(|(at, (_, interface))| (*at, interface.clone())).collect()));
         }
@@ -55,6 +59,7 @@ fn set_up_missing(
     pids: &BTreeMap<TaskId, i64>,
     bridge: &str,
     tunnelled: Option<(Ranges, u32)>,
+    ranges: Option<Ranges>,
 ) -> Configured {
     let (ports, has_ipv6) = (namespace::host_interfaces(), namespace::host_has_ipv6());
     let configure = |task: &Assignment| {
@@ -63,7 +68,10 @@ fn set_up_missing(
         let wants_ipv6 = has_ipv6 && !task.container.kernel.sysctls.iter().any(disables);
         let published = set.forwards.iter().filter(|forward| wants_ipv6 && forward.service == task.service);
         let ipv6_ports = published.map(|forward| forward.port.target).collect();
-        let setup = NamespaceSetup { pid, address, gateway: set.network.gateway, ipv6_ports, tunnelled };
+        let isolation = &task.container.isolation;
+        let can_route = isolation.privileged || ["ALL", "NET_ADMIN"].iter().any(|c| isolation.cap_add.contains(*c));
+        let (gateway, local) = (set.network.gateway, ranges.filter(|_| can_route));
+        let setup = NamespaceSetup { pid, address, gateway, ipv6_ports, tunnelled, local };
         let interface = match done.remove(&address) {
             Some((before, interface)) if before == setup && ports.contains(&interface.port) => Ok(interface),
             _ => namespace::set_up(&setup, bridge),

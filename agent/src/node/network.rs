@@ -57,7 +57,7 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
         tasks.spawn("certificate fetcher", certificates::fetch(endpoints(), Arc::clone(&node.blobs), pems_tx));
         tasks.spawn("key rotation", key_rotation::start(Keys::in_dir(dir.path()), node.id, endpoints(), advertised_tx));
         tasks.spawn("data plane client", client::run(dir, plans.clone(), status_tx));
-        tasks.spawn("namespace setup", containers::set_up(sets(), views(), status.clone(), interfaces_tx));
+        tasks.spawn("namespace setup", containers::set_up(sets(), views(), endpoints(), status.clone(), interfaces_tx));
         tasks.spawn("drain watcher", containers::watch_clients(sets(), views(), connections.clone()));
         tasks.spawn("firewall test", self_test::run(plans, firewall_problem_tx));
     }

@@ -1,5 +1,7 @@
 //! Arguments of `ctl gateway`.
 
+use std::path::PathBuf;
+
 use clap::{Args as ClapArgs, Subcommand};
 
 use super::options::{DataOutput, key_value};
@@ -27,7 +29,48 @@ pub enum GatewayCommand {
     /// Repeat failed certificate orders now
     #[command(after_help = "EXAMPLES\n  ctl gateway retry    after a DNS record was corrected")]
     Retry,
+    /// Define middlewares that the routes of all projects can use
+    #[command(subcommand, after_help = MIDDLEWARE_HELP)]
+    Middleware(MiddlewareCommand),
 }
+
+#[derive(Debug, Subcommand)]
+pub enum MiddlewareCommand {
+    /// Define those of Traefik's dynamic files, or of a Compose file's labels
+    #[command(after_help = MIDDLEWARE_HELP)]
+    Import(MiddlewareImportArgs),
+    /// List them, with the services that use them
+    #[command(alias = "ls", after_help = "EXAMPLES\n  ctl gateway middleware list")]
+    List {
+        #[command(flatten)]
+        output: DataOutput,
+    },
+    /// Remove middlewares that no route uses
+    #[command(alias = "rm", after_help = "EXAMPLES\n  ctl gateway middleware remove office-only")]
+    Remove {
+        #[arg(value_name = "NAME", required = true, help = "Middlewares to remove")]
+        names: Vec<String>,
+    },
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct MiddlewareImportArgs {
+    /// YAML or TOML files; `-` reads YAML from standard input
+    #[arg(value_name = "FILE", required = true)]
+    pub files: Vec<PathBuf>,
+    /// Import only these middlewares
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub only: Vec<String>,
+    /// Change those that the cluster has with another definition
+    #[arg(long)]
+    pub replace: bool,
+}
+
+const MIDDLEWARE_HELP: &str = "\
+EXAMPLES
+  ctl gateway middleware import dynamic/*.yaml
+  ctl gateway middleware import traefik/compose.yaml --only login
+  ctl gateway middleware import middlewares.toml --replace";
 
 const GATEWAY_HELP: &str = "\
 EXAMPLES
@@ -43,9 +86,13 @@ SETTINGS
   acme-email         where the authority may write to, or off
   acme-challenge     http-01, tls-alpn-01, dns-01
   acme-roots         @FILE with the roots of a private directory, or off
+  acme-eab-kid       the key id of an external account binding, or off
+  acme-eab-key       @FILE with its HMAC key (@- for standard input), or off
   http-port          a port, or off
   https-port         a port, or off
   health-port        the port of each node's health URL, or off
+  local-dns          on, off: a project resolves its hosts to its own node
+  local-dns-hosts    hosts that all projects resolve that way, or off
   labels             auto, on, off: serve routes from other proxies' labels
   access-log         json, common, off
   trusted-proxies    addresses and ranges of load balancers, or off

@@ -97,7 +97,7 @@ pub enum DataFormat {
 }
 
 /// The `-o` option of commands whose usual output is no table.
-#[derive(Debug, Clone, Copy, ClapArgs)]
+#[derive(Debug, Clone, Copy, Default, ClapArgs)]
 pub struct DataOutput {
     /// Print json or yaml
     #[arg(long = "output", short = 'o', value_name = "FORM", value_enum, hide_possible_values = true)]

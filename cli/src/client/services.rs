@@ -53,6 +53,22 @@ impl Client {
             .await
     }
 
+    pub async fn put_middlewares(
+        &self,
+        middlewares: BTreeMap<String, v1::MiddlewareSteps>,
+        replace: bool,
+    ) -> Result<v1::ChangeResponse, CallError> {
+        let (request, this) =
+            (v1::PutMiddlewaresRequest { request: self.next_id(), middlewares, replace }, self.clone());
+        self.change("defining middlewares", request, async move |_, r| this.services().put_middlewares(r).await).await
+    }
+
+    pub async fn remove_middlewares(&self, names: Vec<String>) -> Result<v1::ChangeResponse, CallError> {
+        let (request, this) = (v1::RemoveMiddlewaresRequest { request: self.next_id(), names }, self.clone());
+        self.change("removing middlewares", request, async move |_, r| this.services().remove_middlewares(r).await)
+            .await
+    }
+
     pub async fn usage(&self, request: v1::GetUsageRequest) -> Result<v1::GetUsageResponse, CallError> {
         let this = self.clone();
         self.read("reading resource usage", request, async move |_, r| this.node_history().get_usage(r).await).await

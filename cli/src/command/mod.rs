@@ -23,6 +23,7 @@ pub mod gateway;
 pub mod get;
 pub mod lifecycle;
 pub mod logs;
+mod middleware;
 pub mod node;
 pub mod operator;
 pub mod permission;

@@ -10,7 +10,10 @@ use crate::state::State;
 
 /// After the first, second, ... failure in a row. Let's Encrypt allows five failed checks of a name in an hour.
 const RETRY_AFTER_S: [u64; 6] = [10, 120, 600, 1_800, 3_600, 4 * 3_600];
+/// For an authority that does not say how long.
 const RATE_LIMITED_FOR_S: u64 = 3_600;
+/// The longest of Let's Encrypt's limits.
+const ASKED_MAX_S: u64 = 7 * 86_400;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateStep {
@@ -75,10 +78,12 @@ pub fn renewal_time(now: Wall, expires_at: Wall) -> Wall {
     Wall(now.0 + expires_at.0.saturating_sub(now.0) / 3 * 2)
 }
 
-pub fn failure(earlier: Option<&OrderFailure>, message: &str, now: Wall) -> OrderFailure {
+/// `asked_s` is the authority's `Retry-After`.
+pub fn failure(earlier: Option<&OrderFailure>, message: &str, asked_s: Option<u64>, now: Wall) -> OrderFailure {
     let before = earlier.map_or(0, |failure| failure.in_a_row);
     let pause_s = RETRY_AFTER_S[(before as usize).min(RETRY_AFTER_S.len() - 1)];
-    let pause_s = if message.contains(":rateLimited") { pause_s.max(RATE_LIMITED_FOR_S) } else { pause_s };
+    let asked_s = asked_s.or_else(|| message.contains(":rateLimited").then_some(RATE_LIMITED_FOR_S));
+    let pause_s = pause_s.max(asked_s.unwrap_or(0).min(ASKED_MAX_S));
     let message = message.chars().take(500).map(|c| if c.is_control() { ' ' } else { c }).collect();
     OrderFailure { message, in_a_row: before.saturating_add(1), retry_at: Wall(now.0 + pause_s * 1_000) }
 }
@@ -104,7 +109,7 @@ mod tests {
         };
         assert_eq!(steps("a.test", &issued, true), [FollowHints, Order, Order, IssueLocally].map(Some));
         assert_eq!(steps("a.test", &issued, false), [None, None, None, Some(Forget)]);
-        let failed = ManagedCertificate { failure: Some(failure(None, "no", renew_at)), ..issued.clone() };
+        let failed = ManagedCertificate { failure: Some(failure(None, "no", None, renew_at)), ..issued.clone() };
         assert_eq!(steps("a.test", &failed, true)[1..3], [None, Some(Order)]);
         let local = ManagedCertificate { directory: None, ..issued.clone() };
         assert_eq!(steps("a.test", &local, true)[0], Some(Order));
@@ -113,6 +118,8 @@ mod tests {
         gateway.settings.acme.directory = Some(LETS_ENCRYPT_STAGING.to_owned());
         gateway.certificates.insert("b.test".to_owned(), issued);
         assert_eq!(["a.test", "b.test"].map(|name| next_step(&gateway, name, true, Wall(0))), [Some(Order), None]);
-        assert_eq!(failure(None, "(urn:ietf:params:acme:error:rateLimited)", Wall(0)).retry_at, Wall(3_600_000));
+        let pause_s =
+            |asked| failure(None, "(urn:ietf:params:acme:error:rateLimited)", asked, Wall(0)).retry_at.0 / 1_000;
+        assert_eq!([None, Some(0), Some(90), Some(u64::MAX)].map(pause_s), [3_600, 10, 90, ASKED_MAX_S]);
     }
 }

@@ -7,7 +7,7 @@ use proto_model::identity::Subject;
 use proto_model::inventory::Inventory;
 use proto_model::node::{NodeConditions, NodeInfo};
 use proto_model::revision::{Revision, Time, Wall};
-use proto_model::route::SETTINGS_SINCE_STATE_11;
+use proto_model::route::{NODE_SETTINGS_SINCE_STATE_11, SERVER_SETTINGS_SINCE_STATE_11};
 use proto_model::spec::{BlobKind, ProjectSpec};
 use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
@@ -174,7 +174,7 @@ pub enum Command {
     ConfirmLost { node: NodeId },
     /// Changes the settings that are given.
     ConfigureCluster { lost_after_ms: Option<u64>, auto_rebalance: Option<bool> },
-    /// Changes the gateway's settings or certificates.
+    /// Changes the gateway's settings, certificates or named middlewares.
     ChangeGateway { change: GatewayChange },
     /// Renews the leases of a node's fenced tasks.
     RenewLeases { node: NodeId },
@@ -269,10 +269,16 @@ impl Command {
                 ALERTS
             }
             Command::ChangeGateway { change: GatewayChange::Configure(set) }
-                if SETTINGS_SINCE_STATE_11.iter().any(|name| set.contains_key(*name)) =>
+                if NODE_SETTINGS_SINCE_STATE_11
+                    .iter()
+                    .chain(&SERVER_SETTINGS_SINCE_STATE_11)
+                    .any(|name| set.contains_key(*name)) =>
             {
                 ISOLATION
             }
+            Command::ChangeGateway {
+                change: GatewayChange::PutMiddlewares { .. } | GatewayChange::RemoveMiddlewares(_),
+            } => ISOLATION,
             Command::ChangeGateway { .. } => GATEWAY,
             Command::ReportInventory { .. }
             | Command::GrantVolume { .. }

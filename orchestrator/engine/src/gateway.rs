@@ -2,10 +2,11 @@
 
 use proto_model::gateway::{CertificateSource, GatewayTable, ServiceRoute};
 use proto_model::id::ServiceKey;
-use proto_model::route::{AcmeSettings, ForwardAuth, GatewaySettings, Route, RouteScheme, is_label_proxy};
+use proto_model::route::{AcmeSettings, ForwardAuth, GatewaySettings, LocalDns, Route, RouteScheme, is_label_proxy};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::local_hosts::local_hosts;
 use crate::model::{Service, Task};
 use crate::networks::{self, aliases};
 use crate::routes::{Obstacles, publishes, routes};
@@ -31,16 +32,19 @@ pub fn table(state: &State) -> GatewayTable {
     });
     let wanted = crate::certificates::wanted(state);
     let certificates = BTreeMap::from_iter(managed.filter(|(name, _)| wanted.contains(name)).chain(own));
+    let served = Vec::from_iter(ours.into_iter().map(|(key, route)| service_route(state, key, route)));
     GatewayTable {
+        local_hosts: local_hosts(gateway, served.iter().filter(|served| obstacles.to(&served.route).is_none())),
         settings: GatewaySettings {
             http_port: gateway.settings.http_port.filter(|_| obstacles.http.is_none()),
             https_port: gateway.settings.https_port.filter(|_| obstacles.https.is_none() && needs_tls),
             health_port: None,
             acme: AcmeSettings::default(),
+            local_dns: LocalDns::default(),
             ..gateway.settings.clone()
         },
         health_port,
-        routes: ours.into_iter().map(|(key, route)| service_route(state, key, route)).collect(),
+        routes: served,
         certificates: certificates.into_iter().map(|(name, blobs)| CertificateSource { name, blobs }).collect(),
         challenges: gateway.certificates.values().filter_map(|c| c.order.as_ref()?.challenge.clone()).collect(),
     }
@@ -68,20 +72,27 @@ pub fn auth_service<'a>(state: &'a State, from: &ServiceKey, auth: &ForwardAuth)
 /// on a network that both are on.
 pub fn auth_candidates<'a>(state: &'a State, from: &ServiceKey, auth: &ForwardAuth) -> Vec<&'a ServiceKey> {
     let (Some(name), Some(asking)) = (auth.service_name(), state.service(from)) else { return Vec::new() };
-    let is_named = |s: &Service, name: &str| s.key.service.in_dns() == name || aliases(s).contains(name);
     if let Some(own) = state.services_of(&asking.key.project).find(|s| is_named(s, &name)) {
         return vec![&own.key];
     }
     let shared = networks::of(state, asking);
-    let is_near = |s: &Service| networks::names(state, s).iter().any(|(network, _)| shared.contains_key(network));
-    let lasting = || state.services().filter(|s| !s.removing && !s.is_one_off());
+    let is_near = |s: &&Service| networks::names(state, s).iter().any(|(network, _)| shared.contains_key(network));
+    services_named(state, &name).filter(is_near).map(|service| &service.key).collect()
+}
+
+/// The lasting services of any project that have this name, or are meant by it as `SERVICE.PROJECT`.
+pub(crate) fn services_named<'a>(state: &'a State, name: &str) -> impl Iterator<Item = &'a Service> {
     let qualified =
         name.rsplit_once('.').filter(|(_, project)| state.services().any(|s| s.key.project.as_str() == *project));
-    let is_meant = |s: &Service| match qualified {
+    let is_meant = move |s: &&Service| match qualified {
         Some((service, project)) => s.key.project.as_str() == project && is_named(s, service),
-        None => is_named(s, &name),
+        None => is_named(s, name),
     };
-    lasting().filter(|s| is_meant(s) && is_near(s)).map(|service| &service.key).collect()
+    state.services().map(|service| &**service).filter(|s| !s.removing && !s.is_one_off()).filter(is_meant)
+}
+
+fn is_named(service: &Service, name: &str) -> bool {
+    service.key.service.in_dns() == name || aliases(service).contains(name)
 }
 
 pub fn is_ambiguous(candidates: &[&ServiceKey]) -> bool {
@@ -89,12 +100,15 @@ pub fn is_ambiguous(candidates: &[&ServiceKey]) -> bool {
 }
 
 fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute {
-    let resolved =
-        route.forward_auths().filter_map(|auth| Some((auth.url.clone(), auth_service(state, key, auth)?.clone())));
+    let resolved = state.gateway().resolve(route).into_owned();
+    let service_of = |auth: &ForwardAuth| {
+        let service = state.gateway().auth_service(route, &auth.url).or_else(|| auth_service(state, key, auth));
+        Some((auth.url.clone(), service?.clone()))
+    };
     ServiceRoute {
         service: key.clone(),
-        route: Route { port: port(state, key, route), ..route.clone() },
-        auth_services: resolved.collect(),
+        auth_services: resolved.forward_auths().filter_map(service_of).collect(),
+        route: Route { port: port(state, key, &resolved), ..resolved },
     }
 }
 

@@ -11,7 +11,7 @@
 //! 1. Data: `model`, `outcome`, `words` and `state`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
-//!    `slot_set`, `networks`, `routes`, `certificates`, `gateway`, `isolation`, `images` and `adoption`.
+//!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `gateway`, `isolation`, `images` and `adoption`.
 //! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
 //!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
 //! 5. Views for operators: `explain` and `preview`.
@@ -32,6 +32,7 @@ pub mod gateway;
 pub mod images;
 pub mod isolation;
 pub mod lease;
+mod local_hosts;
 pub mod model;
 pub mod moves;
 pub mod networks;

@@ -3,8 +3,14 @@
 use proto_model::id::ServiceKey;
 use proto_model::route::{LabelRoutes, Route, RouteScheme, is_label_proxy};
 use proto_model::spec::{Protocol, ServiceSpec};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::gateway::GatewayState;
 use crate::state::State;
+
+/// All routes travel to each node in one message.
+pub(crate) const ROUTES_MAX_BYTES: usize = 1 << 20;
 
 /// What keeps the gateway from serving routes, in words.
 #[derive(Debug)]
@@ -52,4 +58,31 @@ pub fn publishes(spec: &ServiceSpec, port: u16) -> bool {
 
 pub fn routes(state: &State) -> impl Iterator<Item = (&ServiceKey, &Route)> {
     state.services().filter(|s| !s.removing).flat_map(|s| s.spec.routes.iter().map(|route| (&s.key, route)))
+}
+
+/// About how many bytes routes add to that message. It stops counting soon after `limit`.
+///
+/// A route that is refused for lack of a middleware counts as it is written, which it will at least be once that exists.
+pub(crate) fn weight<'a>(gateway: &GatewayState, routes: impl Iterator<Item = &'a Route>, limit: usize) -> usize {
+    let mut sum = 0;
+    for route in routes {
+        let written = proto_model::gateway::weight(route);
+        sum += match gateway.resolve(route) {
+            Cow::Borrowed(_) => written,
+            Cow::Owned(resolved) => written.max(proto_model::gateway::weight(&resolved)),
+        };
+        if sum > limit {
+            break;
+        }
+    }
+    sum
+}
+
+/// The services whose routes refer to each named middleware.
+pub fn users_of(state: &State) -> BTreeMap<&str, BTreeSet<&ServiceKey>> {
+    let mut users = BTreeMap::<_, BTreeSet<_>>::new();
+    for (key, route) in routes(state) {
+        route.named_middlewares().for_each(|name| _ = users.entry(name).or_default().insert(key));
+    }
+    users
 }

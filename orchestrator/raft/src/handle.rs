@@ -38,6 +38,9 @@ use super::transport::Transport;
 use super::type_config::{Applied, Encoded, Proposed, Raft};
 use super::wire::{ForwardError, ForwardedCommand, ForwardedCommands, ForwardedOutcomes, Requester, pack, unpack};
 
+/// How often a read barrier asks the other voters before it reports that there is no quorum.
+const BARRIER_ROUNDS: usize = 3;
+
 /// Bytes that an entry needs beside its commands.
 const ENTRY_OVERHEAD_BYTES: usize = 1024;
 /// How long shutdown waits for the files to be closed.
@@ -356,8 +359,17 @@ impl RaftHandle {
         if self.leads_alone() {
             return Ok(());
         }
-        let checked = tokio::time::timeout(self.0.timeout, self.0.raft.ensure_linearizable());
-        match checked.await {
+        // In one round, the others have only a heartbeat's time to answer, which a busy server can miss.
+        let rounds = async {
+            for _ in 1..BARRIER_ROUNDS {
+                match self.0.raft.ensure_linearizable().await {
+                    Err(CoreError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {}
+                    settled => return settled,
+                }
+            }
+            self.0.raft.ensure_linearizable().await
+        };
+        match tokio::time::timeout(self.0.timeout, rounds).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(CoreError::APIError(CheckIsLeaderError::ForwardToLeader(_)))) => {
                 Err(ReadError::NotLeader { leader: self.0.leadership.borrow().leader().cloned() })

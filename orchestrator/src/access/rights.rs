@@ -176,6 +176,8 @@ calls! {
         Run                  No  No  Yes Own No  No  Leader       RunRequest              |r| service(r.service.as_ref());
         GetGateway           No  No  Yes Own Own No  Leader       GetGatewayRequest       |r| Filter(&mut r.project);
         ConfigureGateway     No  No  Yes No  No  No  Leader       ConfigureGatewayRequest |_| Nothing;
+        PutMiddlewares       No  No  Yes No  No  No  Leader       PutMiddlewaresRequest   |_| Nothing;
+        RemoveMiddlewares    No  No  Yes No  No  No  Leader       RemoveMiddlewaresRequest |_| Nothing;
         GetContainer         No  No  Yes Own Own No  Leader       GetContainerRequest     |r| service(r.service.as_ref());
     }
     "wherry.v1.History" {

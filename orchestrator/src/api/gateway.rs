@@ -1,18 +1,39 @@
-//! Answers `GetGateway`: routes with their states, and the settings. Holds nothing that a viewer may not see.
+//! Answers `GetGateway` with routes, their states, the settings and the named middlewares, of which a viewer may see all.
+//! Admits new settings.
+
+use std::collections::BTreeMap;
 
 use proto::id::{BlobDigest, ServiceKey};
 use proto::route::rule::Rule;
-use proto::route::{GatewaySettings, Route, RouteScheme, wildcard_of};
+use proto::route::{EAB_KEY, GatewaySettings, HIDDEN, Middleware, Route, RouteScheme, wildcard_of};
 use proto::v1;
+use tonic::Status;
 
 use super::Api;
-use crate::certificates::{expiry, uncovered_name};
+use crate::access::CallContext;
+use crate::certificates::{eab_key, expiry, uncovered_name};
 use crate::engine::State;
 use crate::engine::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
 use crate::engine::gateway::port;
-use crate::engine::routes::routes;
+use crate::engine::routes::{routes, users_of};
+use crate::pki::salt::salted;
 
 impl Api {
+    /// The changes as they go into the log, with the secret one sealed.
+    pub(super) async fn admit_settings(
+        &self,
+        call: &CallContext,
+        mut changes: BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>, Status> {
+        // Before the log, too: a key that was given as `acme-roots` by mistake must not get there.
+        self.present().gateway().settings.clone().with(&changes).map_err(Status::invalid_argument)?;
+        if let Some(key) = changes.get_mut(EAB_KEY).filter(|key| !["off", HIDDEN].contains(&key.as_str())) {
+            eab_key(key).map_err(Status::invalid_argument)?;
+            *key = self.seal(call, salted(key)?).await?.0;
+        }
+        Ok(changes)
+    }
+
     pub(super) fn gateway(&self, request: &v1::GetGatewayRequest) -> v1::GetGatewayResponse {
         let (state, host) = (self.present(), request.host.to_ascii_lowercase());
         let all = AllRoutes::of(&state);
@@ -34,6 +55,7 @@ impl Api {
             settings: state.gateway().settings.entries(),
             root_certificate: root.map(|pem| String::from_utf8_lossy(&pem).into_owned()).unwrap_or_default(),
             revision: state.revision().0,
+            middlewares: named_middlewares(&state, &request.project),
         }
     }
 
@@ -71,7 +93,7 @@ impl Api {
             port: port(state, key, route).into(),
             rule: route.rule.clone(),
             urls: urls(&state.gateway().settings, route, rule),
-            middlewares: route.middlewares.iter().map(|middleware| middleware.kind().to_owned()).collect(),
+            middlewares: kinds(&state.gateway().resolve(route).middlewares),
             state: verdict.state.to_owned(),
             cause: verdict.cause,
             next: verdict.next,
@@ -79,6 +101,22 @@ impl Api {
             certificates: managed.chain(own).collect(),
         }
     }
+}
+
+fn kinds(steps: &[Middleware]) -> Vec<String> {
+    steps.iter().map(|step| step.kind().to_owned()).collect()
+}
+
+fn named_middlewares(state: &State, project: &str) -> Vec<v1::NamedMiddleware> {
+    let (users, is_asked) =
+        (users_of(state), |key: &&&ServiceKey| project.is_empty() || key.project.as_str() == project);
+    let all = state.gateway().middlewares.iter().map(|(name, middleware)| v1::NamedMiddleware {
+        name: name.clone(),
+        steps: kinds(&middleware.steps),
+        auth_services: middleware.auth_services.values().map(Into::into).collect(),
+        used_by: users.get(name.as_str()).into_iter().flatten().filter(is_asked).map(|key| (*key).into()).collect(),
+    });
+    all.collect()
 }
 
 fn urls(settings: &GatewaySettings, route: &Route, rule: &Rule) -> Vec<String> {

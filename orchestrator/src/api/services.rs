@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 
 use super::changes::{applied, changed, invalid};
 use super::refusal::{both, missing};
-use super::{Answer, Api};
+use super::{Answer, Api, spec};
 use crate::access::{admit, admit_change};
 use crate::engine::Command;
 use crate::engine::model::gateway::GatewayChange;
@@ -66,10 +66,21 @@ impl Services for Api {
 
     async fn configure_gateway(&self, request: Request<v1::ConfigureGatewayRequest>) -> Answer<v1::ChangeResponse> {
         let (call, request) = admit_change(request)?;
-        // Before the log, too: a key that was given as `acme-roots` by mistake must not get there.
-        self.present().gateway().settings.clone().with(&request.settings).map_err(Status::invalid_argument)?;
-        let command = Command::ChangeGateway { change: GatewayChange::Configure(request.settings) };
+        let change = GatewayChange::Configure(Box::pin(self.admit_settings(&call, request.settings)).await?);
+        changed(&self.change(&call, request.request, Command::ChangeGateway { change }).await?).map(Response::new)
+    }
+
+    async fn put_middlewares(&self, request: Request<v1::PutMiddlewaresRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        let command = spec::admit_middlewares(request.middlewares, request.replace, &self.present())?;
         changed(&self.change(&call, request.request, command).await?).map(Response::new)
+    }
+
+    async fn remove_middlewares(&self, request: Request<v1::RemoveMiddlewaresRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        let names = request.names.iter().map(|name| proto::chain::shorten(name, 128)).collect();
+        let change = GatewayChange::RemoveMiddlewares(names);
+        changed(&self.change(&call, request.request, Command::ChangeGateway { change }).await?).map(Response::new)
     }
 
     async fn get_container(&self, request: Request<v1::GetContainerRequest>) -> Answer<v1::GetContainerResponse> {

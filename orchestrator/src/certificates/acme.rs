@@ -1,11 +1,13 @@
 //! One ACME order (RFC 8555), from wherever an earlier leader left it, and renewal hints (RFC 9773).
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, NewAccount, NewOrder, Order,
-    OrderStatus, RetryPolicy,
+    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, ExternalAccountKey, Identifier, NewAccount,
+    NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use proto::id::BlobDigest;
 use proto::revision::Wall;
@@ -14,45 +16,83 @@ use proto::spec::BlobKind;
 use rcgen::{CertificateParams, DistinguishedName};
 use tokio::time::{Instant, sleep};
 
-use super::https_client::HttpsClient;
+use super::https_client::{HttpsClient, asked_wait, noting_waits};
 use super::{CertificateStore, Failure, dns_hook, x509};
 use crate::engine::certificates::{failure, renewal_time};
 use crate::engine::model::gateway::{AcmeOrder, GatewayChange, KeyAndChain, ManagedCertificate};
+use crate::pki::salt::unsalted;
 
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.4).timeout(Duration::from_secs(180));
 /// After so many failures in a row, an order is begun anew.
 const INTERRUPTIONS_MAX: u32 = 3;
 /// One node that hangs must not stop all orders.
 const SPREAD_WITHIN: Duration = Duration::from_secs(15);
+/// How often a renewal hint is asked for, unless the authority says otherwise; and the limits for what it says.
+const HINTS_EVERY: Duration = Duration::from_secs(6 * 3_600);
+const HINTS_EVERY_MIN: Duration = Duration::from_secs(60);
+const HINTS_EVERY_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 pub(super) struct AcmeClient {
     store: Arc<CertificateStore>,
     settings: AcmeSettings,
     /// Concurrent orders must not make an account each.
     account: tokio::sync::Mutex<Option<Account>>,
+    /// When each name's hint is due again.
+    next_hints: Mutex<BTreeMap<String, Instant>>,
+}
+
+/// The HMAC key of an external account binding, which authorities hand out in either alphabet of Base64.
+pub fn eab_key(text: &str) -> Result<Vec<u8>, &'static str> {
+    let key = BASE64_URL_SAFE_NO_PAD.decode(text.trim().trim_end_matches('=').replace('+', "-").replace('/', "_"));
+    key.ok().filter(|key| !key.is_empty()).ok_or("`acme-eab-key` must be the HMAC key in Base64, and nothing else")
 }
 
 impl AcmeClient {
     pub(super) fn new(store: Arc<CertificateStore>, settings: AcmeSettings) -> AcmeClient {
-        AcmeClient { store, settings, account: Default::default() }
+        AcmeClient { store, settings, account: Default::default(), next_hints: Mutex::default() }
+    }
+
+    fn next_hints(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        self.next_hints.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether it is time for `follow_hint`. If so, it is not again for a while.
+    pub(super) fn take_hint_turn(&self, name: &str) -> bool {
+        let (mut next, now) = (self.next_hints(), Instant::now());
+        let is_due = next.get(name).is_none_or(|at| *at <= now);
+        if is_due {
+            next.retain(|_, at| *at > now);
+            next.insert(name.to_owned(), now + HINTS_EVERY);
+        }
+        is_due
     }
 
     /// Stores the certificate, or why there is none.
     pub(super) async fn order(self: Arc<Self>, name: String) {
-        let Err(error) = Box::pin(self.obtain(&name)).await else { return };
+        let attempt = noting_waits(async { (Box::pin(self.obtain(&name)).await, asked_wait()) });
+        let (Err(error), wait) = attempt.await else { return };
         tracing::warn!(name, %error, "ordering a certificate failed");
         // An order that was only interrupted may have been issued, and is worth continuing.
         let is_interrupted = match error.downcast_ref() {
+            _ if wait.is_some() => true,
             Some(Error::Other(_) | Error::Timeout(_)) => true,
             Some(Error::Api(problem)) => matches!(problem.status, Some(429 | 500..)),
             _ => false,
         };
-        let message = error.to_string().replace("API error: ", "");
+        let mut message = error.to_string().replace("API error: ", "");
+        if wait.is_some() && !matches!(error.downcast_ref(), Some(Error::Api(_))) {
+            "the authority is busy".clone_into(&mut message);
+        } else if message.contains("externalAccountRequired") {
+            message += "; set `acme-eab-kid` and `acme-eab-key`";
+        }
         let noted = self.store.update(&name, |current| {
             current.order.take_if(|_| {
                 !is_interrupted || current.failure.as_ref().is_some_and(|f| f.in_a_row >= INTERRUPTIONS_MAX)
             });
-            current.failure = Some(failure(current.failure.as_ref(), &message, self.store.clock.wall()));
+            // One more request is better than an expired certificate.
+            let now = self.store.clock.wall();
+            let wait_s = wait.map(|wait| wait.as_secs().min(current.expires_at.0.saturating_sub(now.0) / 2_000));
+            current.failure = Some(failure(current.failure.as_ref(), &message, wait_s, now));
         });
         let mut stored = noted.await;
         if message.contains("accountDoesNotExist") {
@@ -112,7 +152,10 @@ impl AcmeClient {
         // Naming the predecessor exempts an order from rate limits, but not every authority accepts it.
         let replaced = x509::identifier(&self.store.blob(&current.content.chain)?);
         let renewal = match replaced.filter(|_| current.directory == self.settings.directory) {
-            Some(replaced) => account.new_order(&NewOrder::new(&names).replaces(replaced)).await.ok(),
+            Some(replaced) => match account.new_order(&NewOrder::new(&names).replaces(replaced)).await {
+                Err(error) if asked_wait().is_some() => return Err(error.into()),
+                renewal => renewal.ok(),
+            },
             None => None,
         };
         let order = match renewal {
@@ -160,6 +203,7 @@ impl AcmeClient {
         }
         match order.poll_ready(&POLLING).await {
             Ok(OrderStatus::Ready) => Ok(()),
+            Err(error) if asked_wait().is_some() => Err(error.into()),
             other => Err(objection(order).await.or(other.err()).unwrap_or(Error::Str("the order is invalid")).into()),
         }
     }
@@ -192,11 +236,17 @@ impl AcmeClient {
         let contact = self.settings.email.as_ref().map(|email| format!("mailto:{email}"));
         let contact = Vec::from_iter(contact.as_deref());
         let new = NewAccount { contact: &contact, terms_of_service_agreed: true, only_return_existing: false };
-        let (account, credentials) =
-            builder.create(&new, self.settings.directory.clone().unwrap_or_default(), None).await?;
+        let (directory, binding) = (self.settings.directory.clone().unwrap_or_default(), self.binding()?);
+        let (account, credentials) = builder.create(&new, directory, binding.as_ref()).await?;
         let stored = self.store.put_blob(BlobKind::Secret, serde_json::to_string(&credentials)?).await?;
         self.set_account(Some(stored)).await?;
         Ok(known.insert(account).clone())
+    }
+
+    fn binding(&self) -> Result<Option<ExternalAccountKey>, Failure> {
+        let (Some(id), Some(digest)) = (&self.settings.eab_kid, &self.settings.eab_key) else { return Ok(None) };
+        let key = eab_key(&unsalted(&self.store.blob(&BlobDigest(digest.clone()))?))?;
+        Ok(Some(ExternalAccountKey::new(id.clone(), &key)))
     }
 
     async fn set_account(&self, credentials: Option<BlobDigest>) -> Result<(), Failure> {
@@ -209,7 +259,9 @@ impl AcmeClient {
         let followed = async {
             let current = self.store.get(&name)?;
             let id = x509::identifier(&self.store.blob(&current.content.chain)?).ok_or("it names no authority")?;
-            let window = self.account().await?.renewal_info(&id).await?.0.suggested_window;
+            let (hint, wait) = self.account().await?.renewal_info(&id).await?;
+            self.next_hints().insert(name.clone(), Instant::now() + wait.clamp(HINTS_EVERY_MIN, HINTS_EVERY_MAX));
+            let window = hint.suggested_window;
             let (start, end) = (x509::wall(window.start), x509::wall(window.end).min(current.expires_at));
             if start >= end || (start..end).contains(&current.renew_at) {
                 return Ok(());

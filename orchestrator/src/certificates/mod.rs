@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures_util::future::join_all;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -21,13 +22,15 @@ use crate::engine::certificates::{CertificateStep, next_step, wanted};
 use crate::engine::gateway::may_differ;
 use crate::http_client::Failure;
 use acme::AcmeClient;
+pub use acme::eab_key;
 pub use store::CertificateStore;
 pub use x509::{expiry, uncovered_name};
 
 /// Least time between two looks at State, and the longest while there are certificates.
 const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 const ORDERS_AT_ONCE: usize = 8;
-const HINTS_EVERY: Duration = Duration::from_secs(6 * 3_600);
+/// Certificates of the local authority that go into the log together. Each such change sends every node all routes.
+const LOCAL_AT_ONCE: usize = 128;
 
 pub async fn run(store: CertificateStore, stop: CancellationToken) {
     let (mut leadership, store) = (store.raft.leadership(), Arc::new(store));
@@ -45,7 +48,7 @@ pub async fn run(store: CertificateStore, stop: CancellationToken) {
 async fn lead(store: &Arc<CertificateStore>) {
     let (mut states, mut seen) = (store.raft.state(), store.state());
     let acme = Arc::new(AcmeClient::new(Arc::clone(store), seen.gateway().settings.acme.clone()));
-    let (mut names, mut jobs) = (wanted(&seen), Jobs { acme, running: BTreeMap::new(), hints_asked: BTreeMap::new() });
+    let (mut names, mut jobs) = (wanted(&seen), Jobs { acme, running: BTreeMap::new() });
     loop {
         // Before State is read, so that it holds the results of the jobs that have ended.
         jobs.running.retain(|_, job| !job.is_finished());
@@ -57,14 +60,19 @@ async fn lead(store: &Arc<CertificateStore>) {
         }
         seen = state;
         let all: BTreeSet<&String> = names.iter().chain(seen.gateway().certificates.keys()).collect();
-        jobs.hints_asked.retain(|_, at| at.elapsed() < HINTS_EVERY);
+        let (mut to_issue, mut to_forget) = (Vec::new(), Vec::new());
         for name in &all {
-            if let Some(step) = next_step(seen.gateway(), name, names.contains(*name), store.clock.wall())
-                && let Err(error) = jobs.take(store, name, step).await
-            {
-                tracing::warn!(name, %error, "cannot store a certificate; trying again");
-                sleep(LOOK_EVERY[1]).await;
+            match next_step(seen.gateway(), name, names.contains(*name), store.clock.wall()) {
+                _ if jobs.running.contains_key(*name) => {}
+                Some(CertificateStep::IssueLocally) => to_issue.push(name.as_str()),
+                Some(CertificateStep::Forget) => to_forget.push(name.as_str()),
+                Some(step) => jobs.start(name, step == CertificateStep::Order),
+                None => {}
             }
+        }
+        if let Err(error) = Box::pin(change_locally(store, &to_issue, &to_forget)).await {
+            tracing::warn!(%error, "cannot store a certificate; trying again");
+            sleep(LOOK_EVERY[1]).await;
         }
         sleep(LOOK_EVERY[0]).await;
         tokio::select! {
@@ -74,30 +82,37 @@ async fn lead(store: &Arc<CertificateStore>) {
     }
 }
 
-/// At most one for each name.
+/// One name that fails keeps no other from its certificate.
+async fn change_locally(store: &CertificateStore, to_issue: &[&str], to_forget: &[&str]) -> Result<(), Failure> {
+    let mut results = Vec::new();
+    for names in to_issue.chunks(LOCAL_AT_ONCE) {
+        results.push(local::issue(store, names).await);
+    }
+    for names in to_forget.chunks(LOCAL_AT_ONCE) {
+        results.extend(join_all(names.iter().map(|name| store.set(name, None))).await);
+    }
+    results.into_iter().collect()
+}
+
+/// The talks with the ACME authority that are under way, at most one for each name.
 struct Jobs {
     acme: Arc<AcmeClient>,
     running: BTreeMap<String, AbortOnDropHandle<()>>,
-    hints_asked: BTreeMap<String, Instant>,
 }
 
 impl Jobs {
-    async fn take(&mut self, store: &CertificateStore, name: &str, step: CertificateStep) -> Result<(), Failure> {
+    /// Starts an order, or else asks for a renewal hint if that is due.
+    fn start(&mut self, name: &str, is_order: bool) {
         // A domain and its wildcard are proven by one TXT record.
         let shares_record = |other: &String| other.trim_start_matches("*.") == name.trim_start_matches("*.");
-        let job = match step {
-            _ if self.running.contains_key(name) => return Ok(()),
-            CertificateStep::IssueLocally => return local::issue(store, name).await,
-            CertificateStep::Forget => return store.set(name, None).await,
-            _ if self.running.len() >= ORDERS_AT_ONCE || self.running.keys().any(shares_record) => return Ok(()),
-            CertificateStep::Order => tokio::spawn(Arc::clone(&self.acme).order(name.to_owned())),
-            CertificateStep::FollowHints if self.hints_asked.contains_key(name) => return Ok(()),
-            CertificateStep::FollowHints => {
-                self.hints_asked.insert(name.to_owned(), Instant::now());
+        let job = match is_order {
+            _ if self.running.len() >= ORDERS_AT_ONCE || self.running.keys().any(shares_record) => return,
+            true => tokio::spawn(Arc::clone(&self.acme).order(name.to_owned())),
+            false if self.acme.take_hint_turn(name) => {
                 tokio::spawn(Arc::clone(&self.acme).follow_hint(name.to_owned()))
             }
+            false => return,
         };
         self.running.insert(name.to_owned(), AbortOnDropHandle::new(job));
-        Ok(())
     }
 }

@@ -18,6 +18,9 @@ pub struct GatewayTable {
     /// The port of each node's health URL; 0 if there is none. Not in `settings`: older agents refuse an unknown one.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub health_port: u16,
+    /// The hosts that containers resolve to their own node: those of one project, or of all where that is empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub local_hosts: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

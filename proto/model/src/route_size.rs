@@ -43,7 +43,10 @@ fn middleware(middleware: &Middleware) -> usize {
         }
         Middleware::Redirect(to) => delimited(text(&to.pattern) + text(&to.replacement) + number(to.permanent)),
         Middleware::RewritePath(to) => delimited(text(&to.pattern) + text(&to.replacement)),
-        Middleware::Headers(changes) => delimited(map(&changes.request) + map(&changes.response)),
+        Middleware::Headers(changes) => {
+            delimited(map(&changes.request) + map(&changes.response) + number(changes.hsts_https_only))
+        }
+        Middleware::Named(name) => delimited(name.len()),
         Middleware::Cors(cors) => {
             let lists = [&cors.origins, &cors.methods, &cors.headers, &cors.expose_headers].map(|list| texts(list));
             delimited(lists.iter().sum::<usize>() + number(cors.credentials) + number(cors.max_age_s))

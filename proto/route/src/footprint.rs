@@ -16,6 +16,7 @@ const HEADERS_MAX_BYTES: usize = 64 << 10;
 /// The gateway's threads. Each has its own scratch space for each pattern.
 pub const THREADS_MAX: usize = 8;
 const HOST_BYTES: usize = 512;
+const STATE_MIN_BYTES: usize = 32;
 
 /// Of one route, or the sum of some.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -53,7 +54,8 @@ impl Footprint {
         }
         let claims = rule.claims();
         Ok(Footprint {
-            pattern_bytes: pattern_bytes + rule.patterns().into_iter().map(bytes_of).sum::<usize>(),
+            pattern_bytes: pattern_bytes
+                + rule.patterns().into_iter().filter_map(Rule::pattern).map(bytes_of).sum::<usize>(),
             hosts: claims.len(),
             wide_routes: usize::from(!claims.iter().all(|claim| is_one_host(claim))),
         })
@@ -75,12 +77,21 @@ impl Footprint {
     }
 }
 
-/// An upper bound. The library tells a pattern's size only by refusing a limit. A thread's scratch space has two tables
-/// with a row for each state, of at least 32 bytes, and 16 bytes for each group in a row.
-fn bytes_of(pattern: &Regex) -> usize {
+/// An upper bound for the states of a pattern. Matching visits each at most once for each byte of the text.
+pub fn states_of(pattern: &Regex) -> usize {
+    compiled_bytes(pattern) / STATE_MIN_BYTES
+}
+
+/// An upper bound. The library tells a pattern's size only by refusing a limit.
+fn compiled_bytes(pattern: &Regex) -> usize {
     let limits =
         std::iter::successors(Some(256), |limit| Some(limit * 2)).take_while(|limit| *limit < PATTERN_MAX_BYTES);
     let mut fitting = limits.filter(|limit| RegexBuilder::new(pattern.as_str()).size_limit(*limit).build().is_ok());
-    let compiled = fitting.next().unwrap_or(PATTERN_MAX_BYTES);
+    fitting.next().unwrap_or(PATTERN_MAX_BYTES)
+}
+
+/// An upper bound. A thread's scratch space has two tables with a row for each state, and 16 bytes for each group in a row.
+fn bytes_of(pattern: &Regex) -> usize {
+    let compiled = compiled_bytes(pattern);
     compiled + THREADS_MAX * (compiled * pattern.captures_len() + compiled / 2)
 }

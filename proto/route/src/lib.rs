@@ -4,14 +4,18 @@
 
 mod footprint;
 mod middleware;
+mod named;
 pub mod rule;
 mod settings;
 mod values;
+
+use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
 pub use footprint::*;
 pub use middleware::*;
+pub use named::*;
 use rule::Rule;
 pub use settings::*;
 pub use values::*;
@@ -109,8 +113,7 @@ impl Route {
         self.domains.iter().try_for_each(|name| rule::host_name(name).map(drop))?;
         let passes_through = self.scheme == RouteScheme::Passthrough;
         let reads_http = self.middlewares.iter().any(|m| !matches!(m, Middleware::Allow(_))) || rule.reads_http();
-        let redirects =
-            self.middlewares.iter().any(|m| matches!(m, Middleware::Redirect(_) | Middleware::RedirectToHttps(_)));
+        let redirects = self.middlewares.iter().any(Middleware::may_redirect);
         let is_word = |text: &str| {
             (1..=128).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b))
         };
@@ -139,9 +142,44 @@ impl Route {
         faults.iter().find(|(applies, _)| *applies).map_or(Ok(rule), |(_, fault)| Err((*fault).to_owned()))
     }
 
-    /// Whether it has a setting that version 0.2.0 cannot read.
-    pub fn needs_state_11(&self) -> bool {
+    /// Whether it has a setting that the agents of version 0.2.0 ignore, to its harm.
+    pub fn needs_new_agents(&self) -> bool {
         self.backend_tls || self.forward_auths().any(|auth| !auth.copy_cookies.is_empty())
+    }
+
+    /// Whether it has a setting that the servers of version 0.2.0 cannot read.
+    pub fn needs_state_11(&self) -> bool {
+        let limits_hsts = |m: &Middleware| matches!(m, Middleware::Headers(changes) if changes.hsts_https_only);
+        self.needs_new_agents() || self.named_middlewares().next().is_some() || self.middlewares.iter().any(limits_hsts)
+    }
+
+    /// Makes a route from labels what version 0.2.0 made of them, so that the rest of its file can be applied while the
+    /// servers are upgraded.
+    pub fn lower_to_state_10(&mut self) {
+        for middleware in &mut self.middlewares {
+            if let Middleware::Headers(changes) = middleware {
+                changes.hsts_https_only = false;
+            }
+        }
+        if self.from_labels && self.named_middlewares().next().is_some() {
+            *self = self.refusing("named middlewares need newer servers; upgrade them, and apply again".to_owned());
+        }
+    }
+
+    /// A route for the same requests and certificates that answers 503.
+    pub fn refusing(&self, why: String) -> Route {
+        let Route { name, rule, priority, scheme, certificate, domains, from_labels, .. } = self.clone();
+        Route {
+            name,
+            rule,
+            priority,
+            scheme,
+            certificate,
+            domains,
+            from_labels,
+            refused: Some(why),
+            ..Route::default()
+        }
     }
 
     pub fn forward_auths(&self) -> impl Iterator<Item = &ForwardAuth> {
@@ -170,7 +208,7 @@ impl Route {
 
 /// The bytes that the routes of one project take on each node, or why they are too many. A rule that cannot be read
 /// takes none.
-pub fn memory_of<'a>(routes: impl Iterator<Item = &'a Route>) -> Result<usize, String> {
+pub fn memory_of(routes: impl Iterator<Item: Deref<Target = Route>>) -> Result<usize, String> {
     let mut sum = Footprint::default();
     for (rule, route) in routes.filter_map(|route| Some((route.rule.parse::<Rule>().ok()?, route))) {
         sum.add(Footprint::of(&rule, &route.middlewares)?)?;

@@ -10,6 +10,7 @@ use crate::values::{address_ranges, regex};
 
 /// A higher cost would let anybody occupy a core for seconds with one wrong password.
 const BCRYPT_COST_MAX: u32 = 14;
+const NAME_MAX_BYTES: usize = 100;
 /// Headers that delimit messages. Only the gateway sets them.
 const FRAMING: [&str; 4] = ["content-length", "transfer-encoding", "connection", "upgrade"];
 
@@ -33,6 +34,8 @@ pub enum Middleware {
     Cors(Cors),
     /// The smallest response to compress, in bytes.
     Compress(u64),
+    /// One that an admin has defined. Servers put its steps in its place, so nodes never see it. Since State version 11.
+    Named(String),
 }
 
 /// `average` requests in `period_ms`, for each client address on each node.
@@ -89,6 +92,9 @@ pub struct RewritePath {
 pub struct HeaderChanges {
     pub request: BTreeMap<String, String>,
     pub response: BTreeMap<String, String>,
+    /// Leave `Strict-Transport-Security` out of responses over plain HTTP. Since State version 11.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hsts_https_only: bool,
 }
 
 /// What pages of other origins may ask for. The gateway answers their preflight requests.
@@ -113,8 +119,15 @@ impl Middleware {
         Middleware::RewritePath(RewritePath { pattern: "^".to_owned(), replacement })
     }
 
-    pub fn restricts_access(&self) -> bool {
-        matches!(self, Middleware::Allow(_) | Middleware::BasicAuth(_) | Middleware::ForwardAuth(_))
+    pub fn may_restrict_access(&self) -> bool {
+        matches!(
+            self,
+            Middleware::Allow(_) | Middleware::BasicAuth(_) | Middleware::ForwardAuth(_) | Middleware::Named(_)
+        )
+    }
+
+    pub(crate) fn may_redirect(&self) -> bool {
+        matches!(self, Middleware::Redirect(_) | Middleware::RedirectToHttps(_) | Middleware::Named(_))
     }
 
     pub fn kind(&self) -> &'static str {
@@ -130,6 +143,7 @@ impl Middleware {
             Middleware::Headers(_) => "headers",
             Middleware::Cors(_) => "cors",
             Middleware::Compress(_) => "compress",
+            Middleware::Named(_) => "named",
         }
     }
 
@@ -157,12 +171,19 @@ impl Middleware {
                 regex(pattern).and(header("location", replacement)).map(drop)
             }
             Middleware::StripPrefix(prefixes) => prefixes.iter().try_for_each(|p| crate::rule::path(p).map(drop)),
-            Middleware::Headers(HeaderChanges { request, response }) => {
+            Middleware::Headers(HeaderChanges { request, response, .. }) => {
                 request.iter().chain(response).try_for_each(|(name, value)| header(name, value).map(drop))
             }
             Middleware::Cors(cors) => [&cors.origins, &cors.methods, &cors.headers, &cors.expose_headers]
                 .iter()
                 .try_for_each(|list| header("cors", &list.concat()).map(drop)),
+            Middleware::Named(name) => {
+                let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+                if (1..=NAME_MAX_BYTES).contains(&name.len()) && name.bytes().all(is_valid) {
+                    return Ok(());
+                }
+                Err(format!("`{name:.100}` is not a middleware's name of lower-case letters, digits, `-` and `_`"))
+            }
             Middleware::RateLimit(_)
             | Middleware::BodyLimit(_)
             | Middleware::RedirectToHttps(_)

@@ -105,12 +105,27 @@ impl Rule {
         }
     }
 
-    pub(crate) fn patterns(&self) -> Vec<&Regex> {
+    /// Its matchers that are regular expressions.
+    pub fn patterns(&self) -> Vec<&Rule> {
         match self {
-            Rule::HostRegexp(pattern) | Rule::PathRegexp(pattern) | Rule::HeaderRegexp(_, pattern) => vec![pattern],
             Rule::Not(rule) => rule.patterns(),
             Rule::All(rules) | Rule::Any(rules) => rules.iter().flat_map(Rule::patterns).collect(),
-            _ => Vec::new(),
+            matcher => Vec::from_iter(matcher.pattern().map(|_| matcher)),
+        }
+    }
+
+    pub fn pattern(&self) -> Option<&Regex> {
+        match self {
+            Rule::HostRegexp(pattern) | Rule::PathRegexp(pattern) | Rule::HeaderRegexp(_, pattern) => Some(pattern),
+            _ => None,
+        }
+    }
+
+    pub fn reads_client_address(&self) -> bool {
+        match self {
+            Rule::Not(rule) => rule.reads_client_address(),
+            Rule::All(rules) | Rule::Any(rules) => rules.iter().any(Rule::reads_client_address),
+            matcher => matches!(matcher, Rule::ClientIp(_)),
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
 
+use crate::rule::{host_name, is_one_host};
 use crate::values::{address_ranges, comma_list};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -14,7 +15,13 @@ const VALUE_MAX_BYTES: usize = 16 << 10;
 const MEMORY_MIB: u32 = 192;
 const MEMORY_MIN_MIB: u32 = 32;
 /// The settings that travel in a form that the agents of version 0.2.0 refuse.
-pub const SETTINGS_SINCE_STATE_11: [&str; 2] = ["trusted-headers", "memory"];
+pub const NODE_SETTINGS_SINCE_STATE_11: [&str; 2] = ["trusted-headers", "memory"];
+/// The settings of the same age that only servers read.
+pub const SERVER_SETTINGS_SINCE_STATE_11: [&str; 4] = ["local-dns", "local-dns-hosts", "acme-eab-kid", EAB_KEY];
+/// The only setting that is a secret. The API seals it, and the log holds its digest.
+pub const EAB_KEY: &str = "acme-eab-key";
+/// What is shown in place of that secret.
+pub const HIDDEN: &str = "(hidden)";
 
 const SWITCH: &[(&str, bool)] = &[("on", true), ("off", false)];
 const LABELS: &[(&str, LabelRoutes)] =
@@ -45,6 +52,25 @@ pub struct GatewaySettings {
     /// Connections from trusted proxies begin with a PROXY header.
     pub proxy_protocol: bool,
     pub acme: AcmeSettings,
+    /// Since State version 11.
+    #[serde(skip_serializing_if = "LocalDns::is_default")]
+    pub local_dns: LocalDns,
+}
+
+/// Which hosts of routes resolve, in containers, to the gateway of their own node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LocalDns {
+    /// A project's own hosts do not.
+    pub is_off: bool,
+    /// These do, for all projects.
+    pub hosts: Vec<String>,
+}
+
+impl LocalDns {
+    fn is_default(&self) -> bool {
+        *self == LocalDns::default()
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +82,12 @@ pub struct AcmeSettings {
     pub challenge: ChallengeKind,
     /// PEM roots that the directory's own certificate is checked against, instead of the host's.
     pub roots: Option<String>,
+    /// The key id of an external account binding (RFC 8555, 7.3.4). Since State version 11.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eab_kid: Option<String>,
+    /// The digest of the sealed blob with its HMAC key. Since State version 11.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eab_key: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,12 +129,13 @@ impl Default for GatewaySettings {
             memory_mib: None,
             proxy_protocol: false,
             acme: AcmeSettings::default(),
+            local_dns: LocalDns::default(),
         }
     }
 }
 
 impl GatewaySettings {
-    /// Every setting by its name, in the form that `with` reads.
+    /// Every setting by its name, in the form that `with` reads, apart from the secret one.
     pub fn entries(&self) -> BTreeMap<String, String> {
         let entries = [
             ("http-port", self.http_port.map(|port| port.to_string())),
@@ -118,6 +151,10 @@ impl GatewaySettings {
             ("acme-email", self.acme.email.clone()),
             ("acme-challenge", word(CHALLENGES, self.acme.challenge)),
             ("acme-roots", self.acme.roots.clone()),
+            ("acme-eab-kid", self.acme.eab_kid.clone()),
+            (EAB_KEY, self.acme.eab_key.as_ref().map(|_| HIDDEN.to_owned())),
+            ("local-dns", word(SWITCH, !self.local_dns.is_off)),
+            ("local-dns-hosts", Some(self.local_dns.hosts.join(",")).filter(|list| !list.is_empty())),
         ];
         entries.map(|(name, value)| (name.to_owned(), value.unwrap_or_else(|| "off".to_owned()))).into()
     }
@@ -134,6 +171,9 @@ impl GatewaySettings {
         }
         if self.proxy_protocol && self.trusted_proxies.is_empty() {
             return Err("`proxy-protocol` needs `trusted-proxies`: name the load balancer's addresses".to_owned());
+        }
+        if self.acme.eab_kid.is_some() != self.acme.eab_key.is_some() {
+            return Err("set `acme-eab-kid` and `acme-eab-key` together, or both to off".to_owned());
         }
         Ok(self)
     }
@@ -183,6 +223,22 @@ impl GatewaySettings {
             ("acme-roots", _) => {
                 let is_pem = value.contains("BEGIN CERTIFICATE") && !value.contains("PRIVATE KEY");
                 self.acme.roots = text(is_pem, "@FILE with PEM certificates and no key")?;
+            }
+            ("acme-eab-kid", _) => {
+                let is_word = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());
+                self.acme.eab_kid = text(is_word, "the key id that the certificate authority gave you")?;
+            }
+            (EAB_KEY, HIDDEN) => {}
+            (EAB_KEY, _) => self.acme.eab_key = given.map(str::to_owned),
+            ("local-dns", _) => self.local_dns.is_off = !choice(SWITCH, value)?,
+            ("local-dns-hosts", _) => {
+                let hosts = given.map(comma_list).unwrap_or_default();
+                self.local_dns.hosts = hosts.iter().map(|host| host_name(host)).collect::<Result<_, _>>()?;
+                if !self.local_dns.hosts.iter().all(|host| is_one_host(host)) {
+                    return Err("name each host: any project could claim a free name below a wildcard".to_owned());
+                } else if self.local_dns.hosts.iter().any(|host| host.rsplit('.').next() == Some("localhost")) {
+                    return Err("in a container, a name below .localhost always means the container itself".to_owned());
+                }
             }
             _ => return Err(format!("the settings are {}", Vec::from_iter(self.entries().into_keys()).join(", "))),
         }

@@ -43,14 +43,15 @@ mirror!(BasicAuth { users: same, realm: same, remove_header: same });
 mirror!(ForwardAuth { url: same, copy_headers: same, copy_cookies: same });
 mirror!(Redirect { pattern: same, replacement: same, permanent: same });
 mirror!(RewritePath { pattern: same, replacement: same });
-mirror!(HeaderChanges { request: same, response: same });
+mirror!(HeaderChanges { request: same, response: same, hsts_https_only: same });
 mirror!(Cors { origins: same, methods: same, headers: same, expose_headers: same, credentials: same, max_age_s: same });
 mirror!(GatewayTable {
     settings: via(settings_to, settings_from),
     routes: list,
     certificates: list,
     challenges: list,
-    health_port: port_or_zero
+    health_port: port_or_zero,
+    local_hosts: same
 });
 mirror!(ServiceRoute { service: message, route: message, auth_services: map });
 mirror!(CertificateSource { name: same, blobs: same });
@@ -90,6 +91,7 @@ impl From<&Middleware> for v1::Middleware {
             Middleware::Headers(changes) => Kind::Headers(changes.into()),
             Middleware::Cors(cors) => Kind::Cors(cors.into()),
             Middleware::Compress(bytes) => Kind::Compress(*bytes),
+            Middleware::Named(name) => Kind::Named(name.clone()),
         };
         v1::Middleware { kind: Some(kind) }
     }
@@ -111,6 +113,7 @@ impl TryFrom<v1::Middleware> for Middleware {
             Kind::Headers(changes) => Middleware::Headers(changes.try_into()?),
             Kind::Cors(cors) => Middleware::Cors(cors.try_into()?),
             Kind::Compress(bytes) => Middleware::Compress(bytes),
+            Kind::Named(name) => Middleware::Named(name),
         })
     }
 }
@@ -137,7 +140,7 @@ mod tests {
             Middleware::RedirectToHttps(flag),
             Middleware::StripPrefix(texts()),
             Middleware::RewritePath(RewritePath { pattern: text(), replacement: text() }),
-            Middleware::Headers(HeaderChanges { request: map(), response: map() }),
+            Middleware::Headers(HeaderChanges { request: map(), response: map(), hsts_https_only: flag }),
             Middleware::Cors(Cors {
                 origins: texts(),
                 methods: texts(),
@@ -147,6 +150,7 @@ mod tests {
                 max_age_s: small,
             }),
             Middleware::Compress(number),
+            Middleware::Named(text()),
         ];
         Route {
             name: text(),

@@ -16,6 +16,7 @@ mod network;
 mod replicas;
 mod report;
 mod restart;
+mod routes;
 mod scale;
 mod shipping;
 mod streams;
@@ -34,7 +35,7 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
     "api", "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network",
-    "shipping", "idle",
+    "routes", "shipping", "idle",
 ];
 
 fn main() -> ExitCode {
@@ -66,8 +67,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // `api` and `doors` compare the program with itself, and `network` is mostly the kernel: a debug build tells something.
-    let is_ratio = parts.iter().all(|part| part == "api" || part == "doors" || part == "network");
+    // `api`, `doors` and `routes` compare the program with itself, and `network` is mostly the kernel: a debug build tells something.
+    let is_ratio = parts.iter().all(|part| ["api", "doors", "routes", "network"].contains(&part.as_str()));
     if cfg!(debug_assertions) && is_ratio {
         println!("built without optimisation");
     } else if cfg!(debug_assertions) {
@@ -119,6 +120,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "writes" => return writes::run(report, &directory()),
         "restart" => restart::run(report),
         "network" => network::run(report),
+        "routes" => return routes::run(report),
         "replicas" => replicas::run(report),
         "names" => return names::run(report),
         _ => return idle::run(report, minutes),

@@ -82,7 +82,7 @@ impl Host {
     #[track_caller]
     pub fn sh(&self, script: &str) -> Said {
         let compose = super::cache().join("wherry-compose");
-        assert!(compose.is_dir(), "there is no {}: run tests/unpack-compose", compose.display());
+        assert!(compose.is_dir(), "there is no {}: run `tests/unpack-program compose`", compose.display());
         let (ours, rest) = (self.program.parent().expect("a directory"), std::env::var("PATH").unwrap_or_default());
         let mut command = Command::new("nsenter");
         command.arg(self.engine.nsenter()).args(["bash", "-eo", "pipefail", "-c", script]);

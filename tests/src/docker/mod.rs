@@ -64,7 +64,7 @@ pub fn until_true(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Where the scripts of the tests keep what is slow to make.
-fn cache() -> PathBuf {
+pub fn cache() -> PathBuf {
     let home = || PathBuf::from(std::env::var_os("HOME").expect("HOME is set")).join(".cache");
     std::env::var_os("XDG_CACHE_HOME").filter(|dir| !dir.is_empty()).map_or_else(home, PathBuf::from)
 }

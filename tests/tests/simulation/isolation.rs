@@ -7,14 +7,16 @@ use agent_dataplane::dns::zone::{LocalClient, OwnView, Zone};
 use compose::{Disk, Input, LoadOptions};
 use hickory_proto::op::Query;
 use hickory_proto::rr::{Name, RecordType};
-use orchestrator::engine::model::{Asker, Ranges, ServerInfo, SettingsChange};
-use orchestrator::engine::{Command, Outcome, STATE_VERSION, Stamped, State, apply, endpoints};
+use orchestrator::engine::model::gateway::GatewayChange;
+use orchestrator::engine::model::{Asker, LifecycleAction, Ranges, ServerInfo, SettingsChange};
+use orchestrator::engine::plan::{Change, Planned};
+use orchestrator::engine::{Command, Outcome, Plan, Reason, STATE_VERSION, Stamped, State, apply, endpoints};
 use proto::endpoint::EndpointTable;
 use proto::id::{ClusterId, NodeId, ServerId, ServiceKey};
 use proto::needs::Permission;
 use proto::revision::{Time, Wall};
 use proto::route::rule::Rule;
-use proto::route::wildcard_of;
+use proto::route::{HeaderChanges, Middleware, wildcard_of};
 
 /// It comes first in the alphabet.
 const TENANT: &str = "aaa";
@@ -198,6 +200,38 @@ fn an_undo_cannot_bring_back_what_was_harmless_before_the_others_came() {
 }
 
 #[test]
+fn an_automatic_rollback_cannot_either_unless_the_release_was_an_admins() {
+    for (by, expected) in [(Some(TENANT), "aaa/x rollout-paused"), (None, "aaa/x rolling-back")] {
+        let mut state = cluster();
+        let service = ServiceKey { project: TENANT.parse().expect("a name"), service: "x".parse().expect("a name") };
+        let plan = |state: &mut State, change| {
+            let changes = vec![Planned { change, requires: Vec::new(), reason: Reason::NewTaskFailed }];
+            let plan = Plan { base: state.revision(), changes, unplaced: Vec::new() };
+            say(state, None, Command::ApplyPlan { plan })
+        };
+        // An update that has finished is one to go back to.
+        for image in ["image: old", "image: a"] {
+            say(
+                &mut state,
+                by,
+                of_tenant("x", &[image, "x-wherry: {http: {host: a.news.test, port: 1}}", "scale: 0"], true),
+            );
+        }
+        plan(&mut state, Change::FinishRollout { service: service.clone() });
+        say(&mut state, by, of_tenant("x", &["image: b"], true));
+        let news = "services: {web: {image: a, x-wherry: {http: {host: '*.news.test', port: 1}}}}";
+        say(&mut state, None, put("news", news, false));
+        // A further release, which still leads back to the first.
+        let (project, action) = (service.project.clone(), LifecycleAction::Restart);
+        say(&mut state, None, Command::ChangeLifecycle { project, services: [].into(), action });
+        let outcome = plan(&mut state, Change::RollBack { service });
+        let events = Vec::from_iter(state.events().map(|event| format!("{} {}", event.subject, event.kind)));
+        assert!(events.iter().any(|event| event == expected), "{outcome:?} {events:?}");
+        assert_eq!(owners(&endpoints(&state), "a.news.test"), [if by.is_some() { "news" } else { TENANT }]);
+    }
+}
+
+#[test]
 fn a_private_network_is_not_joined_by_a_name_that_happens_to_be_the_same() {
     let mut state = cluster();
     say(&mut state, None, put("aaa_eu", "services: {db: {image: a}}", false));
@@ -240,4 +274,38 @@ fn forward_auth_never_chooses_between_projects() {
     let table = endpoints(&state);
     let served = table.gateway.routes.iter().find(|served| served.service.project.as_str() == "wiki").expect("a route");
     assert_eq!(Vec::from_iter(served.auth_services.values().map(ToString::to_string)), ["two/check"]);
+}
+
+#[test]
+fn a_one_off_cannot_take_the_name_of_an_outside_host() {
+    let mut state = cluster();
+    say(&mut state, Some(TENANT), of_tenant("x", &["networks: [sso]"], true));
+    let mut run = |name: &str| {
+        let service = ServiceKey { project: TENANT.parse().expect("a name"), service: "x".parse().expect("a name") };
+        let command = Command::Run { service, name: name.parse().expect("a name"), options: Box::default() };
+        format!("{:?}", say(&mut state, Some(TENANT), command))
+    };
+    assert!(run("pay.example.com").contains("would reach it as pay.example.com"));
+    assert!(run("x-run-1").starts_with("Done"));
+}
+
+#[test]
+fn named_middlewares_count_towards_the_size_of_the_routes() {
+    let define = |state: &mut State, bytes| {
+        let response = [("x-large".to_owned(), "x".repeat(bytes))].into();
+        let middlewares =
+            [("large".to_owned(), vec![Middleware::Headers(HeaderChanges { response, ..Default::default() })])];
+        let change = GatewayChange::PutMiddlewares { middlewares: middlewares.into(), replace: true };
+        format!("{:?}", say(state, None, Command::ChangeGateway { change }))
+    };
+    let using = |count| {
+        let routes =
+            Vec::from_iter((0..count).map(|n| format!("{{host: h{n}.own.test, port: 1, middlewares: large}}")));
+        of_tenant("x", &[&format!("x-wherry: {{http: [{}]}}", routes.join(", "))], true)
+    };
+    let mut state = cluster();
+    assert!(define(&mut state, 20_000).starts_with("Done"));
+    assert!(format!("{:?}", say(&mut state, Some(TENANT), using(60))).contains("larger than 1 MiB"));
+    assert!(format!("{:?}", say(&mut state, Some(TENANT), using(30))).starts_with("Project"));
+    assert!(define(&mut state, 40_000).contains("larger than 1 MiB"));
 }

@@ -32,7 +32,10 @@ impl Zone {
         let labels: Vec<&[u8]> = lower.iter().collect();
         let asked = ParsedQuestion { name: &question.name, rtype: question.query_type, seed };
         let records = match self.find(&labels, client) {
-            NameMeaning::Outside => return None,
+            NameMeaning::Gateway(address) if [RecordType::A, RecordType::AAAA].contains(&asked.rtype) => {
+                asked.only(RecordType::A, RData::A(A(address)))
+            }
+            NameMeaning::Outside | NameMeaning::Gateway(_) => return None,
             NameMeaning::Nothing => return Some(Answer::negative(ResponseCode::NXDomain, self.serial())),
             NameMeaning::Addresses(choice) => asked.addresses(choice),
             NameMeaning::Port(service, port) => return Some(asked.services(service, port, self.serial())),

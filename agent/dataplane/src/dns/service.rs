@@ -94,6 +94,8 @@ pub enum NameMeaning<'a> {
     Reverse(&'a Name),
     /// `localhost` or a name below it.
     Localhost,
+    /// A route's host, whose address is that of this node's gateway. Its other records are upstream.
+    Gateway(Ipv4Addr),
     /// The zone itself.
     Apex,
     /// A name that has no records, but has names below it (NODATA).

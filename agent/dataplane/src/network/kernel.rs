@@ -149,7 +149,7 @@ fn add_routes(plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
         added |= routes::set_sysctl(&format!("ipv4/conf/{interface}/send_redirects"), "0")?;
     }
     if let Some(ranges) = plan.table.ranges {
-        added |= routes::add_link_route(ranges.services, bridge.index)?;
+        added |= routes::add_link_route(ranges.services, bridge.index, 0)?;
     }
     let to_forwarder = |family| {
         // The subnet's address is a table number that no other cluster on this host has.

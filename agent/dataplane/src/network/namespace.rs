@@ -18,6 +18,8 @@ use super::{nftables, ruleset};
 
 /// The routing table, inside a container, for replies to IPv6 clients.
 const REPLY_TABLE: u32 = 87;
+/// Higher than that of the route through the gateway.
+const UNUSED_METRIC: u32 = 1_000;
 
 /// What a container's namespace should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +32,9 @@ pub struct NamespaceSetup {
     /// The ranges that may lie behind a tunnel, and its MTU. Left to path MTU discovery, a container would lose its first
     /// large datagram, and with br_netfilter every one to a service address.
     pub tunnelled: Option<(Ranges, u32)>,
+    /// The cluster's ranges, for a container that may be a VPN client. Such a client sends all into its tunnel but the
+    /// networks that it finds routed without a gateway, so each range gets such a route, too, which is never chosen.
+    pub local: Option<Ranges>,
 }
 
 /// Runs `act` in a network namespace, on a thread that ends there.
@@ -52,9 +57,11 @@ pub fn set_up(setup: &NamespaceSetup, bridge: &str) -> io::Result<Interface> {
     routes::set_port_options(port.index, vec![InfoBridgePort::HairpinMode(true)])?;
     let ipv6 = within(&namespace, || {
         routes::set_sysctl(&format!("ipv4/conf/{}/route_localnet", inside.name), "1")?;
-        if let Some((ranges, mtu)) = setup.tunnelled {
-            for net in [ranges.containers, ranges.services] {
-                routes::set_route_mtu(net, setup.gateway, inside.index, mtu)?;
+        let (tunnelled, mtu) = setup.tunnelled.unzip();
+        for net in tunnelled.or(setup.local).into_iter().flat_map(|ranges| [ranges.containers, ranges.services]) {
+            routes::set_route(net, setup.gateway, inside.index, mtu)?;
+            if setup.local.is_some() {
+                routes::add_link_route(net, inside.index, UNUSED_METRIC)?;
             }
         }
         nftables::run(&ruleset::in_container(setup.gateway).load())?;

@@ -156,23 +156,25 @@ pub(super) fn route(family: AddressFamily, kind: RouteType, link: u32, table: u3
     route
 }
 
-/// `ip route add NET dev LINK`.
-pub(super) fn add_link_route(net: Cidr, link: u32) -> io::Result<bool> {
+/// `ip route add NET dev LINK metric METRIC`.
+pub(super) fn add_link_route(net: Cidr, link: u32, metric: u32) -> io::Result<bool> {
     let mut route = route(AddressFamily::Inet, RouteType::Unicast, link, RouteHeader::RT_TABLE_MAIN.into());
     (route.header.destination_prefix_length, route.header.scope) = (net.prefix(), RouteScope::Link);
-    route.attributes.push(RouteAttribute::Destination(RouteAddress::Inet(net.address())));
+    route
+        .attributes
+        .extend([RouteAttribute::Destination(RouteAddress::Inet(net.address())), RouteAttribute::Priority(metric)]);
     add(Message::NewRoute(route))
 }
 
-/// `ip route replace NET via GATEWAY dev LINK mtu MTU`.
-pub(super) fn set_route_mtu(net: Cidr, gateway: Ipv4Addr, link: u32, mtu: u32) -> io::Result<()> {
+/// `ip route replace NET via GATEWAY dev LINK [mtu MTU]`.
+pub(super) fn set_route(net: Cidr, gateway: Ipv4Addr, link: u32, mtu: Option<u32>) -> io::Result<()> {
     let mut route = route(AddressFamily::Inet, RouteType::Unicast, link, RouteHeader::RT_TABLE_MAIN.into());
     route.header.destination_prefix_length = net.prefix();
     route.attributes.extend([
         RouteAttribute::Destination(RouteAddress::Inet(net.address())),
         RouteAttribute::Gateway(RouteAddress::Inet(gateway)),
-        RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)]),
     ]);
+    route.attributes.extend(mtu.map(|mtu| RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)])));
     request(Message::NewRoute(route), NLM_F_CREATE | NLM_F_REPLACE).map(drop)
 }
 

@@ -269,8 +269,10 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
         subnet.last()
     );
     table.chain("between_tasks", None, &rules);
+    // A container's interface has an MTU of 1500, and must not announce segments that the host's route cannot carry.
     // An answer to a client whom the forwarder has forgotten would leave with the container's own address.
-    let rules = "meta l4proto udp ct direction reply ct status & dnat == 0 ip saddr @separated drop
+    let rules = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu
+         meta l4proto udp ct direction reply ct status & dnat == 0 ip saddr @separated drop
          ct direction reply accept
          ip saddr @internal goto refuse";
     table.chain("outbound", None, rules);

@@ -3,6 +3,7 @@
 //! A retired container's name holds all that is needed to restore it: `NAME.before-wherry.POLICY`, with `.stopped` at
 //! the end if it did not run. So a take-over that is interrupted anywhere can be completed or undone.
 
+use proto::id::ServiceKey;
 use proto::inventory::ComposeContainer;
 use proto::label;
 use proto::spec::Mount;
@@ -18,6 +19,15 @@ const ONE_OFF: &str = "com.docker.compose.oneoff";
 const DEPENDS_ON: &str = "com.docker.compose.depends_on";
 const RETIRED: &str = ".before-wherry.";
 const STOPPED: &str = proto::inventory::WAS_STOPPED;
+
+/// The labels by which log viewers and backup tools group a task's container.
+///
+/// Compose itself must not take the container for its own, or `docker compose down -v` in an old directory would remove
+/// it, and then the volumes that it kept in use. Compose 1 asks for nothing but these two labels, so the project gets a
+/// name that no version of Compose accepts. That also overrides the labels of an image that Compose has built.
+pub fn grouping_labels(key: &ServiceKey) -> [(&'static str, String); 2] {
+    [(PROJECT, format!("{}.wherry", key.project)), (SERVICE, key.service.to_string())]
+}
 
 /// What a container was before it was retired.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,7 +66,7 @@ pub fn data_name(mount: &MountPoint) -> Option<&str> {
     }
 }
 
-/// `None` unless Compose created the container for a service. A task may have Compose's labels from its image.
+/// `None` unless Compose created the container for a service. A task has some of Compose's labels, too.
 pub fn container(listed: &Listed) -> Option<ComposeContainer> {
     let is_service = listed.label(label::CLUSTER).is_empty() && !listed.label(ONE_OFF).eq_ignore_ascii_case("true");
     let number = listed.label(NUMBER).parse().ok().filter(|_| is_service && !listed.label(PROJECT).is_empty())?;

@@ -183,7 +183,10 @@ fn labels(request: &CreateRequest) -> HashMap<String, String> {
     let theirs = theirs.map(|(k, v)| (k.clone(), v.clone()));
     let image = Some((label::IMAGE, request.image_id.clone())).filter(|(_, id)| !id.is_empty());
     let address = a.own_address().map(|address| (label::ADDRESS, address.to_string()));
-    theirs.chain(ours.into_iter().chain(image).chain(address).map(|(k, v)| (k.to_owned(), v))).collect()
+    let for_tools = compose::grouping_labels(&a.service).map(|(k, v)| (k.to_owned(), v));
+    let ours = ours.into_iter().chain(image).chain(address).map(|(k, v)| (k.to_owned(), v));
+    // Later entries win.
+    for_tools.into_iter().chain(theirs).chain(ours).collect()
 }
 
 /// The manifest's `hostname`, or else `SERVICE-SLOT` with the service name truncated to fit.

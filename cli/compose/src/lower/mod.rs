@@ -23,7 +23,7 @@ mod networks;
 mod placement;
 pub mod ports;
 mod pre_start;
-mod proxy_labels;
+pub mod proxy_labels;
 mod restart;
 mod routes;
 mod service;

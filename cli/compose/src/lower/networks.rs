@@ -34,7 +34,7 @@ const DEFAULT: &str = "default";
 /// What a network may say that has no effect here, each with why.
 const WITHOUT_EFFECT: [(&str, &str); 5] = [
     ("attachable", "only services of the cluster can join it"),
-    ("driver_opts", "the cluster has a network of its own"),
+    ("driver_opts", "the cluster has a network of its own, and TCP follows the MTU of the host's routes"),
     ("enable_ipv4", "containers have an IPv4 address each"),
     ("enable_ipv6", "containers have an IPv4 address each"),
     ("labels", "the cluster has a network of its own"),
@@ -85,6 +85,12 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Ne
             "bridge" | "default" | "overlay" => {
                 cx.notice(driver.at, format!("`{}` has no effect: the cluster has a network of its own", driver.path))
             }
+            "macvlan" | "ipvlan" => cx.problem(
+                driver.node.at,
+                format!("`{}: {text}` is not supported: a container has no address on the LAN", driver.path),
+                "publish its ports on one address of a node, as in `192.168.1.53:53:53/udp`; for broadcast, multicast \
+                 or DHCP on the LAN, use `network_mode: host`",
+            ),
             _ => cx.problem(
                 driver.node.at,
                 format!("`{}: {}` is not supported yet", driver.path, shorten(text)),

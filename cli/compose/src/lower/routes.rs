@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::route::rule::{host_name, path};
 use proto_model::route::{
     BasicAuth, Cors, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, Route, RouteScheme, RouteSecret,
+    middleware_name,
 };
 use proto_model::spec::{BlobKind, Protocol, ServiceSpec};
 
@@ -69,12 +70,11 @@ fn route(
         cx.problem(empty.at, format!("`{}` has no value", empty.path), "write one, or remove the key");
     }
     keys.finish(cx, &[]);
-    if let (Err(why), true) = (route.check(), cx.problem_count() == errors) {
-        let hint = if route.port == 0 && !route.port_from_image && !redirects {
-            "write `port:` with the port that the program listens on"
-        } else {
-            ""
-        };
+    // A named middleware may redirect, but this form of route has `redirect` for that.
+    let lacks_port = route.port == 0 && !route.port_from_image && !redirects;
+    let checked = if lacks_port { Route { middlewares: Vec::new(), ..route.clone() }.check() } else { route.check() };
+    if let (Err(why), true) = (checked, cx.problem_count() == errors) {
+        let hint = if lacks_port { "write `port:` with the port that the program listens on" } else { "" };
         cx.problem(field.at, format!("`{}`: {why}", field.path), hint);
     }
     Some(route)
@@ -109,32 +109,46 @@ fn condition(cx: &mut Context<'_>, keys: &mut Fields<'_>, prefix: &str) -> (Stri
 
 /// The cheapest refusal comes first.
 fn protections(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Middleware> {
-    type Read = fn(&mut Context<'_>, &Field<'_>) -> Option<Middleware>;
-    let readers: [(&str, Read); 7] = [
-        ("allow", |cx, f| Some(Middleware::Allow(texts(cx, f)))),
+    type Read = fn(&mut Context<'_>, &Field<'_>) -> Vec<Middleware>;
+    let readers: [(&str, Read); 8] = [
+        ("allow", |cx, f| vec![Middleware::Allow(texts(cx, f))]),
         ("rate_limit", |cx, f| {
-            cx.word(f, "a rate", |s| rate(&s.text).ok_or("write it as 10/s, 100/m or 5/10m".to_owned()))
+            Vec::from_iter(cx.word(f, "a rate", |s| rate(&s.text).ok_or("write it as 10/s, 100/m or 5/10m".to_owned())))
         }),
         // A preflight carries no password.
-        ("cors", cors),
-        ("basic_auth", |cx, f| Some(Middleware::BasicAuth(BasicAuth { users: texts(cx, f), ..BasicAuth::default() }))),
-        ("forward_auth", forward_auth),
-        ("max_body", |cx, f| cx.word(f, "a size", |scalar| words::bytes(&scalar.text)).map(Middleware::BodyLimit)),
-        ("redirect", redirect),
+        ("cors", |cx, f| Vec::from_iter(cors(cx, f))),
+        ("middlewares", named),
+        ("basic_auth", |cx, f| vec![Middleware::BasicAuth(BasicAuth { users: texts(cx, f), ..BasicAuth::default() })]),
+        ("forward_auth", |cx, f| Vec::from_iter(forward_auth(cx, f))),
+        ("max_body", |cx, f| {
+            Vec::from_iter(cx.word(f, "a size", |scalar| words::bytes(&scalar.text)).map(Middleware::BodyLimit))
+        }),
+        ("redirect", |cx, f| Vec::from_iter(redirect(cx, f))),
     ];
-    let checked = readers.into_iter().filter_map(|(key, read)| {
-        let field = keys.take(key)?;
-        let middleware = read(cx, &field)?;
-        middleware.check().map_err(|why| cx.problem(field.at, format!("`{}`: {why}", field.path), "")).ok()?;
-        Some(middleware)
-    });
-    checked.collect()
+    let mut checked = Vec::new();
+    for (field, read) in readers.into_iter().filter_map(|(key, read)| Some((keys.take(key)?, read))) {
+        for middleware in read(cx, &field) {
+            match middleware.check() {
+                Ok(()) => checked.push(middleware),
+                Err(why) => cx.problem(field.at, format!("`{}`: {why}", field.path), ""),
+            }
+        }
+    }
+    checked
+}
+
+fn named(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<Middleware> {
+    if field.node.value == Value::List(Vec::new()) {
+        cx.problem(field.at, format!("`{}` is empty", field.path), "name a middleware, or remove the key");
+    }
+    texts(cx, field).iter().map(|name| Middleware::Named(middleware_name(name))).collect()
 }
 
 fn changes(cx: &mut Context<'_>, keys: &mut Fields<'_>, prefix: String) -> Vec<Middleware> {
     let set = HeaderChanges {
         request: headers(cx, keys, "request_headers"),
         response: headers(cx, keys, "response_headers"),
+        hsts_https_only: false,
     };
     let all = [
         (is_on(cx, keys, "strip_path") && !prefix.is_empty()).then(|| Middleware::StripPrefix(vec![prefix])),

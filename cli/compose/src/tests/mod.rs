@@ -6,6 +6,7 @@ mod between;
 mod bounds;
 mod canonical;
 mod honoured;
+mod middleware_files;
 mod papers;
 mod places;
 mod refused;

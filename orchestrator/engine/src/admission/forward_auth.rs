@@ -2,9 +2,11 @@
 
 use proto_model::id::ServiceKey;
 use proto_model::spec::ProjectSpec;
+use std::collections::BTreeSet;
 
 use super::problem;
 use crate::gateway::{auth_candidates, is_ambiguous};
+use crate::networks;
 use crate::outcome::FieldProblem;
 use crate::routes::routes;
 use crate::state::{ISOLATION, State};
@@ -14,8 +16,12 @@ pub(crate) fn admit(before: &State, after: &State, spec: &ProjectSpec) -> Option
     if after.version() < ISOLATION {
         return None;
     }
-    let mut all = routes(after).flat_map(|(key, route)| route.forward_auths().map(move |auth| (key, auth)));
-    all.find_map(|(key, auth)| {
+    let own = after.services_of(&spec.name).flat_map(|service| networks::names(after, service));
+    let own = BTreeSet::from_iter(own.map(|(_, name)| name));
+    let all = routes(after).flat_map(|(key, route)| route.forward_auths().map(move |auth| (key, auth)));
+    let mut concerned = all
+        .filter(|(key, auth)| key.project == spec.name || auth.service_name().is_some_and(|name| own.contains(&name)));
+    concerned.find_map(|(key, auth)| {
         let now = Some(auth_candidates(after, key, auth)).filter(|now| is_ambiguous(now))?;
         let had =
             before.service(key).is_some_and(|s| s.spec.routes.iter().any(|r| r.forward_auths().any(|a| a == auth)));

@@ -3,17 +3,16 @@
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::node::FEATURE_GATEWAY_BUDGET;
 use proto_model::route::rule::ANY_HOST;
-use proto_model::route::{LabelRoutes, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name};
+use proto_model::route::{
+    IMPORT_MIDDLEWARES, LabelRoutes, Middleware, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name,
+};
 use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;
 use crate::outcome::FieldProblem;
-use crate::routes::{Obstacles, publishes, routes};
-use crate::state::State;
-
-/// All routes travel to each node in one message.
-const ROUTES_MAX_BYTES: usize = 1 << 20;
+use crate::routes::{Obstacles, ROUTES_MAX_BYTES, publishes, routes, weight};
+use crate::state::{ISOLATION, State};
 
 fn routes_of(spec: &ProjectSpec) -> impl Iterator<Item = (&ServiceName, &Route)> {
     spec.services.iter().flat_map(|(name, service)| service.routes.iter().map(move |route| (name, route)))
@@ -29,9 +28,8 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
         return;
     }
     let others = routes(state).filter(|(key, _)| key.project != spec.name).map(|(_, route)| route);
-    if others.chain(routes_of(spec).map(|(_, route)| route)).map(proto_model::gateway::weight).sum::<usize>()
-        > ROUTES_MAX_BYTES
-    {
+    let all = others.chain(routes_of(spec).map(|(_, route)| route));
+    if weight(state.gateway(), all, ROUTES_MAX_BYTES) > ROUTES_MAX_BYTES {
         return problems.push(problem(
             "services",
             "the cluster's routes would be larger than 1 MiB",
@@ -134,10 +132,30 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
         ),
         _ => None,
     };
-    let is_new = routes_of(spec).any(|(_, route)| route.needs_state_11());
+    let is_new = routes_of(spec).any(|(_, route)| after.gateway().resolve(route).needs_new_agents());
     let outdated = after.nodes().find(|node| is_new && !node.info.features.contains(FEATURE_GATEWAY_BUDGET));
     let outdated = outdated.map(|node| {
         format!("node {} ignores `backend_tls` and `copy_cookies`; upgrade the agent there", node.info.hostname)
     });
-    routes(after).filter_map(notice).chain(outdated).collect()
+    let lacking = routes_of(spec).filter(|(_, route)| route.refused.is_none() && now.to(route).is_none());
+    let lacking = lacking.filter_map(|(service, route)| {
+        let why = after.gateway().resolve(route).refused.clone()?;
+        Some(format!("route `{}` of `{service}` answers 503: {why}; an admin can run {IMPORT_MIDDLEWARES}", route.name))
+    });
+    routes(after).filter_map(notice).chain(outdated).chain(lacking).chain(opened_early(before, after, spec)).collect()
+}
+
+/// Routes change at once, but containers one by one. A release may drop a login because its new image has its own.
+fn opened_early(before: &State, after: &State, spec: &ProjectSpec) -> Option<String> {
+    let is_protected = |route: &Route| route.middlewares.iter().any(Middleware::may_restrict_access);
+    after.services_of(&spec.name).filter(|_| after.version() >= ISOLATION).find_map(|now| {
+        let was = before.service(&now.key).filter(|was| was.spec_hash != now.spec_hash)?;
+        let had_protection = |route: &&Route| was.spec.routes.iter().any(|old| old.rule == route.rule && is_protected(old));
+        let route = now.spec.routes.iter().filter(|route| route.refused.is_none() && !is_protected(route)).find(had_protection)?;
+        Some(format!(
+            "route `{}` of `{}` loses its login or allowlist at once, also for the containers of the earlier release; if \
+             they need it, remove it in a later apply",
+            route.name, now.key.service
+        ))
+    })
 }

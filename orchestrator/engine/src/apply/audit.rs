@@ -4,6 +4,7 @@
 
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::limits::AUDIT_TEXT_MAX;
+use proto_model::route::{EAB_KEY, HIDDEN};
 use proto_model::spec::BlobKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -150,11 +151,18 @@ fn what(command: &Command) -> Option<What> {
         Command::Rebalance { moves } => about("Rebalance", "", "cluster".to_owned(), format!("{} tasks", moves.len())),
         Command::ConfirmLost { node } => about("ConfirmLost", "", format!("node/{node}"), String::new()),
         Command::ChangeGateway { change: GatewayChange::Configure(changes) } => {
-            let given = changes
-                .iter()
-                .take(16)
-                .map(|(name, value)| format!("{name:.20}={:.80}", value.lines().next().unwrap_or_default()));
+            let given = changes.iter().take(16).map(|(name, value)| {
+                // Whoever knows the digest of a secret could mount it.
+                let shown = if name == EAB_KEY && value != "off" { HIDDEN } else { value };
+                format!("{name:.20}={:.80}", shown.lines().next().unwrap_or_default())
+            });
             about("ConfigureGateway", "", "gateway".to_owned(), Vec::from_iter(given).join(", "))
+        }
+        Command::ChangeGateway { change: GatewayChange::PutMiddlewares { middlewares, .. } } => {
+            about("PutMiddlewares", "", "gateway".to_owned(), first_names(middlewares.keys()))
+        }
+        Command::ChangeGateway { change: GatewayChange::RemoveMiddlewares(names) } => {
+            about("RemoveMiddlewares", "", "gateway".to_owned(), first_names(names.iter()))
         }
         Command::ConfigureCluster { lost_after_ms, auto_rebalance } => {
             let given = [
@@ -258,6 +266,10 @@ fn short(text: &str) -> String {
     let whole = text.chars().count() <= AUDIT_TEXT_MAX;
     let kept = text.chars().map(|c| if c.is_control() { ' ' } else { c });
     if whole { kept.collect() } else { kept.take(AUDIT_TEXT_MAX - 1).chain(['\u{2026}']).collect() }
+}
+
+fn first_names<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    Vec::from_iter(names.take(16).map(|name| format!("{name:.100}"))).join(", ")
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Changes the gateway's settings, and stores what the leader has got for its certificates.
 
 use proto_model::node::FEATURE_GATEWAY_BUDGET;
-use proto_model::route::{GatewaySettings, SETTINGS_SINCE_STATE_11};
+use proto_model::route::{GatewaySettings, NODE_SETTINGS_SINCE_STATE_11};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::done;
+use super::{done, middlewares};
 use crate::model::gateway::{GatewayChange, GatewayState, ManagedCertificate};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
@@ -20,6 +20,10 @@ pub(super) fn change(state: &mut State, change: &GatewayChange) -> Outcome {
                 return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
             }
         }
+        GatewayChange::PutMiddlewares { middlewares, replace } => {
+            return middlewares::put(state, middlewares, *replace);
+        }
+        GatewayChange::RemoveMiddlewares(names) => return middlewares::remove(state, names),
         GatewayChange::SetImagePort { service, port } => {
             let all = gateway.image_ports.update(service.clone(), port.clone());
             gateway.image_ports = all.into_iter().filter(|(key, _)| state.service(key).is_some()).collect();
@@ -47,7 +51,10 @@ fn configure(gateway: &mut GatewayState, changes: &BTreeMap<String, String>) -> 
     let before = gateway.settings.acme.clone();
     gateway.settings = gateway.settings.clone().with(changes)?;
     let acme = &gateway.settings.acme;
-    gateway.acme_account.take_if(|_| (&before.directory, &before.email) != (&acme.directory, &acme.email));
+    // Some authorities accept a binding only once, so its account stays when it is switched off.
+    let is_bound_anew = acme.eab_kid.is_some() && acme.eab_kid != before.eab_kid;
+    let is_other = is_bound_anew || (&before.directory, &before.email) != (&acme.directory, &acme.email);
+    gateway.acme_account.take_if(|_| is_other);
     if changes.keys().any(|name| name.starts_with("acme")) {
         for (name, certificate) in gateway.certificates.clone() {
             let order = certificate.order.filter(|_| before == *acme);
@@ -62,7 +69,7 @@ fn nodes_understand(state: &State, changes: &BTreeMap<String, String>) -> Result
     let defaults = GatewaySettings::default().entries();
     let is_set = |name: &&str| changes.get(*name).is_some_and(|value| defaults.get(*name) != Some(value));
     let outdated = state.nodes().find(|node| !node.info.features.contains(FEATURE_GATEWAY_BUDGET));
-    match SETTINGS_SINCE_STATE_11.into_iter().find(is_set).zip(outdated) {
+    match NODE_SETTINGS_SINCE_STATE_11.into_iter().find(is_set).zip(outdated) {
         Some((name, node)) => Err(format!("node {} does not know `{name}`; upgrade it first", node.info.hostname)),
         None => Ok(()),
     }

@@ -17,6 +17,7 @@ mod image_tests;
 #[cfg(test)]
 mod label_tests;
 mod lifecycle;
+mod middlewares;
 mod names;
 mod node;
 #[cfg(test)]

@@ -277,6 +277,7 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, spec: Pr
         release: number,
         releases,
         deletion: None,
+        restricted_release: present.map_or(0, |p| p.restricted_release),
         applied_at: state.wall,
         modified: state.revision,
     };

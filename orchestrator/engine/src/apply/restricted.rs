@@ -1,6 +1,7 @@
 //! Holds the commands of a deployer who is restricted to one project to the rules of `isolation`.
 //!
-//! They are judged by their effect as they are applied, so neither an undo nor a race gets around them.
+//! They are judged by their effect as they are applied, so neither an undo nor a race gets around them. The
+//! automatic rollback of such a release is judged, too, by `rollout`.
 
 use proto_model::id::ProjectName;
 use std::sync::Arc;
@@ -10,8 +11,25 @@ use crate::isolation;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
-/// Dispatches the command, and takes it back if it has reached into another project.
+/// Dispatches the command, and notes a release that it makes.
 pub(super) fn within(
+    state: &mut State,
+    project: &ProjectName,
+    command: &Command,
+    dispatch: fn(&mut State, &Command) -> Outcome,
+) -> Outcome {
+    let release = |state: &State| state.project(project).map(|project| project.release);
+    let (before, outcome) = (release(state), judged(state, project, command, dispatch));
+    if release(state) != before
+        && let Some(now) = state.projects.get_mut(project).map(Arc::make_mut)
+    {
+        now.restricted_release = now.release;
+    }
+    outcome
+}
+
+/// Reverts the command if it has reached into another project.
+fn judged(
     state: &mut State,
     project: &ProjectName,
     command: &Command,
@@ -31,7 +49,7 @@ pub(super) fn within(
                 return Outcome::Rejected(Rejection::Inadmissible(unknown));
             }
         }
-        Command::SteerRollout { .. } | Command::UndoProject { .. } => {}
+        Command::SteerRollout { .. } | Command::UndoProject { .. } | Command::Run { .. } => {}
         _ => return dispatch(state, command),
     }
     let before = state.clone();

@@ -168,11 +168,16 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let back = Arc::new(Back { of: rollout.release, to, cause: cause.clone(), log, task });
     let (spec, changed) = restored(state, &project, rollout.release);
     let inadmissible = crate::admission::admit(state, &spec).first().map(ToString::to_string);
-    if let Some(problem) = inadmissible.or_else(|| volume_conflict(state, &spec, &changed)) {
+    let pause = |state: &mut State, problem: String| {
         let cause = format!("{cause}; it cannot go back to release {to}: {problem}");
         state.record(key.to_string(), "rollout-paused", cause.clone());
-        return edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause }).map(drop);
+        edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause }).map(drop)
+    };
+    if let Some(problem) = inadmissible.or_else(|| volume_conflict(state, &spec, &changed)) {
+        return pause(state, problem);
     }
+    // Otherwise a release that fails on purpose would bring back a host or name that is another project's by now.
+    let before = (project.restricted_release > to).then(|| state.clone());
     let message = format!("release {} goes back to {to} because {cause} ({reason})", back.of);
     state.record(key.to_string(), "rolling-back", message);
     let release = project.release + 1;
@@ -182,7 +187,13 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     }
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
     release::give_addresses(state, &spec);
-    release::put_release(state, Some(&project), spec, Origin::RolledBack { of: back.of, to, cause });
+    release::put_release(state, Some(&project), spec, Origin::RolledBack { of: back.of, to, cause: cause.clone() });
+    if let Some(before) = before
+        && let Some(intrusion) = crate::isolation::intrusions(&before, state, &key.project).first()
+    {
+        *state = before;
+        return pause(state, intrusion.to_string());
+    }
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
-use proto_model::route::{Route, wildcard_of};
+use proto_model::route::{ForwardAuth, IMPORT_MIDDLEWARES, Route, wildcard_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
@@ -78,11 +78,25 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     } else if let Some(why) = &route.refused {
         return verdict("refused", why, "requests get 503 until the labels are corrected and applied");
     }
+    let (written, route) = (route, &*state.gateway().resolve(route));
+    if let Some(why) = &route.refused {
+        let next = format!("requests get 503 until the route is corrected, or an admin has run {IMPORT_MIDDLEWARES}");
+        return verdict("refused", why, &next);
+    }
     let unready = |key: &ServiceKey| {
         let next = format!("requests get 503; see `ctl why {key}`");
         (ready_tasks(state, key) == 0).then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
     };
-    let of_auth = |auth| {
+    let of_auth = |auth: &ForwardAuth| {
+        if let Some(service) = state.gateway().auth_service(written, &auth.url) {
+            let cause = format!("its named middleware asks {service}, which does not exist any more");
+            let next = "requests get 503 until that is applied again, or the middleware is imported with `--replace`";
+            return if state.service(service).is_some() {
+                unready(service)
+            } else {
+                Some(verdict("unavailable", &cause, next))
+            };
+        }
         let (cause, next) = match crate::gateway::auth_candidates(state, key, auth)[..] {
             [] => (
                 "forward auth names no service of this project or of a network that it shares".to_owned(),

@@ -3,9 +3,11 @@
 use imbl::OrdMap;
 use proto_model::id::{BlobDigest, ServiceKey};
 use proto_model::revision::Wall;
-use proto_model::route::{AcmeChallenge, GatewaySettings};
+use proto_model::route::{AcmeChallenge, GatewaySettings, Middleware, Route, unmarked};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -19,6 +21,18 @@ pub struct GatewayState {
     pub certificates: OrdMap<String, ManagedCertificate>,
     /// For services with a route that names no port.
     pub image_ports: OrdMap<ServiceKey, ImagePort>,
+    /// By name. Since State version 11.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub middlewares: OrdMap<String, Arc<NamedMiddleware>>,
+}
+
+/// A middleware that an admin has defined for the routes of all projects.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NamedMiddleware {
+    pub steps: Vec<Middleware>,
+    /// The service that each forward-auth URL meant when it was defined. No later service can take its place.
+    pub auth_services: BTreeMap<String, ServiceKey>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +81,7 @@ pub struct OrderFailure {
     pub retry_at: Wall,
 }
 
-/// `Configure` comes from an operator, the others from the leader.
+/// Changes of settings and middlewares come from an operator, the others from the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum GatewayChange {
@@ -87,12 +101,31 @@ pub enum GatewayChange {
         name: String,
         certificate: Option<Box<ManagedCertificate>>,
     },
+    PutMiddlewares {
+        middlewares: BTreeMap<String, Vec<Middleware>>,
+        /// Whether one with another definition may be replaced.
+        replace: bool,
+    },
+    RemoveMiddlewares(BTreeSet<String>),
 }
 
 impl GatewayState {
-    pub fn blobs(&self) -> impl Iterator<Item = &BlobDigest> {
+    /// The route as nodes get it.
+    pub fn resolve<'a>(&self, route: &'a Route) -> Cow<'a, Route> {
+        route.resolved(|name| Some(&self.middlewares.get(name)?.steps[..]))
+    }
+
+    /// The service that a forward-auth URL of the resolved route means, if it comes from a named middleware.
+    pub fn auth_service(&self, route: &Route, url: &str) -> Option<&ServiceKey> {
+        let (url, name) = unmarked(url).filter(|(_, name)| route.named_middlewares().any(|used| used == *name))?;
+        self.middlewares.get(name)?.auth_services.get(url)
+    }
+
+    /// The digests of the blobs that it needs.
+    pub fn blobs(&self) -> impl Iterator<Item = &str> {
         let pairs = self.certificates.values().map(|certificate| &certificate.content).chain(&self.local_authority);
         let ordered = self.certificates.values().filter_map(|certificate| Some(&certificate.order.as_ref()?.key));
-        pairs.flat_map(|pair| [&pair.key, &pair.chain]).chain(ordered).chain(&self.acme_account)
+        let digests = pairs.flat_map(|pair| [&pair.key, &pair.chain]).chain(ordered).chain(&self.acme_account);
+        digests.map(|digest| digest.0.as_str()).chain(self.settings.acme.eab_key.as_deref())
     }
 }

@@ -20,6 +20,9 @@ pub struct Project {
     pub releases: Vec<Release>,
     /// Set while the project is being deleted.
     pub deletion: Option<Deletion>,
+    /// The latest release that a restricted deployer made, or 0. Since State version 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restricted_release: u64,
     /// When the present release was applied.
     pub applied_at: Wall,
     /// Last revision that changed it.

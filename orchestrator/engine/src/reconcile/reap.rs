@@ -24,11 +24,10 @@ pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
 
 fn expiries(work: &Worklist) -> impl Iterator<Item = (&BlobDigest, Time)> {
     let stored = work.state.all_settings().flat_map(|(_, settings)| settings.blobs());
-    let outside_specs: BTreeSet<&BlobDigest> =
-        work.state.gateway().blobs().chain(stored).chain(work.state.alerts().blobs()).collect();
-    let unreferenced = work
-        .state
-        .blobs()
-        .filter(move |blob| !outside_specs.contains(&blob.digest) && !work.blob_references.contains(&blob.digest));
+    let others = stored.chain(work.state.alerts().blobs()).map(|digest| digest.0.as_str());
+    let outside_specs: BTreeSet<&str> = work.state.gateway().blobs().chain(others).collect();
+    let unreferenced = work.state.blobs().filter(move |blob| {
+        !outside_specs.contains(blob.digest.0.as_str()) && !work.blob_references.contains(&blob.digest)
+    });
     unreferenced.map(|blob| (&blob.digest, blob.put_at.after_ms(BLOB_KEPT_MS)))
 }

@@ -3,6 +3,7 @@
 //! Pure. These rules run before the log, so they may become stricter; the engine's `admission` is replayed and may not.
 
 mod defaults;
+mod routes;
 mod values;
 
 use crate::access::CallContext;
@@ -11,7 +12,7 @@ use crate::engine::model::Asker;
 use proto::convert::{ConvertError, required};
 use proto::id::{ProjectName, ServiceKey};
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
-use proto::route::{CLUSTER_MEMORY_MAX, FEWER_PATTERNS, memory_of};
+use proto::route::FEWER_PATTERNS;
 use proto::spec::{ContainerSpec, ProjectSpec, Reservations, ServiceMode, ServiceSpec};
 use proto::v1;
 use std::sync::Arc;
@@ -21,6 +22,8 @@ use super::{field_paths, refusal};
 use crate::engine::{Command, Outcome, Rejection, Stamped, State, apply};
 use crate::errors;
 pub(super) use defaults::fill_defaults;
+pub(super) use routes::admit_middlewares;
+use routes::fits_gateway;
 pub(super) use values::{admit_process, is_reference};
 
 /// Leaves room in a log entry for its header, the caller and the request id.
@@ -96,18 +99,6 @@ fn ungranted(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
         errors::problem(&format!("project.services.{service}"), &format!("{what} needs a grant"), &hint)
     };
     proto::needs::missing_grants(spec, present, state.granted(&spec.name)).into_iter().map(problem).collect()
-}
-
-/// Every node holds the routes of all projects in memory. A change that needs no more than before always fits the cluster.
-fn fits_gateway(project: &ProjectName, services: &[&ServiceSpec], state: &State) -> Result<(), String> {
-    let wanted = memory_of(services.iter().flat_map(|service| &service.routes))?;
-    let present =
-        |name: &ProjectName| memory_of(state.services_of(name).flat_map(|service| &service.spec.routes)).unwrap_or(0);
-    let others = state.projects().map(|other| &other.name).filter(|name| *name != project);
-    if wanted > present(project) && wanted + others.map(present).sum::<usize>() > CLUSTER_MEMORY_MAX {
-        return Err(format!("the cluster's routes would need more than {} MiB on each node", CLUSTER_MEMORY_MAX >> 20));
-    }
-    Ok(())
 }
 
 /// Leaves out a count that is too high by itself: the engine names its service.

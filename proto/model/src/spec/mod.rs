@@ -79,6 +79,8 @@ impl ProjectSpec {
             service.connectivity.take_if(|connectivity| !connectivity.is_binding());
             service.routes.retain(|route| !route.from_labels);
         }
+        let routes = self.services.values_mut().flat_map(|service| &mut service.routes);
+        routes.filter(|_| version < versions::NEWER_ROUTES).for_each(|route| route.lower_to_state_10());
         self
     }
 }

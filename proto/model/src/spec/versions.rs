@@ -10,7 +10,7 @@ use super::ProjectSpec;
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
 /// The version that brought the fields within routes that `ADDED` does not list.
-const NEWER_ROUTES: u32 = 11;
+pub(super) const NEWER_ROUTES: u32 = 11;
 pub(super) const UNLESS_STOPPED: u32 = 11;
 
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.

@@ -2,6 +2,7 @@
 
 mod anonymous;
 mod archives;
+mod compose_labels;
 mod edits;
 mod location;
 mod outsiders;

@@ -86,3 +86,15 @@ fn a_replacement_cannot_multiply_a_path() {
     site.check("http://a.test/a", &[" 200", "> x-replaced-path: /a\n"]);
     site.check(&format!("http://a.test/{}", "a".repeat(30_000)), &[" 414"]);
 }
+
+#[test]
+fn patterns_are_not_given_more_text_than_they_can_read_in_a_moment() {
+    let mut routes = routes("p", "x-wherry: {http: {host: a.test, scheme: http}}");
+    routes[0].route.rule = format!("HostRegexp(`^a.test$`) && !PathRegexp({})", ["`a{900}b`"; 10].join(","));
+    let mut other = self::routes("q", "x-wherry: {http: {host: b.test, scheme: http}}");
+    other[0].route.rule = "HostRegexp(`^b.test$`)".to_owned();
+    let site = Site::of([routes, other].concat());
+    site.check(&format!("http://b.test/{}", "a".repeat(30_000)), &[" 200"]);
+    site.check("http://a.test/aaa", &[" 200"]);
+    site.check(&format!("http://a.test/{}", "a".repeat(30_000)), &[" 414"]);
+}

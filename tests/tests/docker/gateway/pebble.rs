@@ -10,6 +10,10 @@ use tests::docker::{amount, until};
 
 pub const DIRECTORY: &str = "https://10.88.0.254:14001/directory";
 pub const CURL: &str = "curl -sS -m 30 --noproxy '*'";
+/// Answers 429, and asks for a pause of five hours.
+pub const BUSY_DIRECTORY: &str = "https://10.88.0.254:14001/busy";
+/// Of the external account `shop`. Pebble checks a binding that is given, and demands none.
+pub const EAB_KEY: &str = "c2VjcmV0LW9mLXRoZS10ZXN0cy1leHRlcm5hbC1hY2NvdW50";
 
 pub struct Pebble {
     pub dir: String,
@@ -27,6 +31,7 @@ impl Pebble {
             rcgen::generate_simple_self_signed(["10.88.0.254", "own.test"].map(String::from)).expect("a certificate");
         let config = json!({"pebble": {
             "listenAddress": ":14000", "managementListenAddress": ":15000", "certificate": "tls.pem", "privateKey": "key.pem",
+            "externalAccountMACKeys": {"shop": EAB_KEY},
             "httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": amount("WHERRY_CERTIFICATE_SECONDS", 86_400),
         }});
         pebble.write("tls.pem", &own.cert.pem());
@@ -54,6 +59,7 @@ impl Pebble {
         let mut directory: Value = serde_json::from_str(&get("14000/dir")).expect("JSON");
         directory["renewalInfo"] = DIRECTORY.replace("directory", "hints").into();
         pebble.publish("directory", &directory);
+        pebble.write("busy", "HTTP/1.0 429 Too Many Requests\r\nRetry-After: 18000\r\nContent-Length: 0\r\n\r\n");
         pebble.root = get("15000/roots/0");
         pebble.write("root.pem", &pebble.root);
         pebble

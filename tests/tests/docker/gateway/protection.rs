@@ -21,7 +21,7 @@ fn a_password_is_needed_however_the_path_is_written() {
     }
     for path in [
         "//admin",
-        "/%61dmin",
+        "//%61dmin",
         "/x/../admin",
         "/x/%2e%2e/admin",
         "/./admin",
@@ -32,6 +32,7 @@ fn a_password_is_needed_however_the_path_is_written() {
     ] {
         site.check(&format!("'https://a.test{path}'"), &[" 400"]);
     }
+    site.check("https://a.test/%61dmin", &[" 401"]);
     site.check("-H 'X-Forwarded-Proto: https' http://a.test/admin", &[" 308"]);
     site.check("-u ann:wrong https://a.test/admin/[1-100]", &[" 429"]);
     assert_eq!(site.seen(), [""; 0]);

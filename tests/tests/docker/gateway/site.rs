@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use compose::{Disk, Input, LoadOptions, Loaded, Problem};
 use gateway::{CertificatePem, Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig};
+use proto::route::Route;
 use tests::docker::netns::Netns;
 
 use crate::gateway::backend::{self, Seen};
@@ -30,10 +31,11 @@ pub fn load(manifest: &str) -> Result<Loaded, Vec<Problem>> {
 
 pub fn routes(project: &str, keys: &str) -> Vec<RouteConfig> {
     let mut spec = load(&format!("services: {{web: {{image: a, expose: [9000], {keys}}}}}")).expect("valid").spec;
-    let config = |route| RouteConfig {
+    let config = |route: Route| RouteConfig {
         project: project.to_owned(),
         service: format!("{project}/web"),
-        route,
+        // As in a cluster without named middlewares.
+        route: route.resolved(|_| None).into_owned(),
         auth_services: [("http://login:9000/verify".to_owned(), "p/login".to_owned())].into(),
     };
     spec.services.pop_first().expect("web").1.routes.into_iter().map(config).collect()

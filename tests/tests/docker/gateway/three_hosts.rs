@@ -13,7 +13,7 @@ use tests::docker::netns::echo;
 use tests::docker::{amount, figures};
 
 use crate::gateway::clients::{Clients, Tally, websocket};
-use crate::gateway::pebble::{CURL, DIRECTORY, Pebble};
+use crate::gateway::pebble::{BUSY_DIRECTORY, CURL, DIRECTORY, EAB_KEY, Pebble};
 use crate::gateway::site::assert_has;
 use crate::hosts::setup::{ctl, eventually, leader, three_servers, until_whole};
 
@@ -36,6 +36,7 @@ fn https_on_every_node_without_a_lost_request() {
     let mut lab = Lab { pebble: Pebble::start(&cluster), cluster };
     lab.first_route();
     lab.other_project();
+    lab.refused_orders();
     lab.first_order();
 
     let clients = lab.cluster.switch.enter(|| Clients::start(&[0, 1, 0, 1].map(Cluster::address), &lab.pebble.root));
@@ -137,9 +138,26 @@ impl Lab {
         assert_has(&self.first().submit("plan", &labelled).err, &["labels are left to edge/proxy"]);
     }
 
+    fn refused_orders(&self) {
+        let dir = &self.pebble.dir;
+        self.ctl(&format!("gateway settings acme={BUSY_DIRECTORY} acme-roots=@{dir}/tls.pem"));
+        self.until_explained("shop.test", "another order in 4h5");
+        self.until_explained("shop.test", "the authority is busy");
+        assert_has(
+            &ctl(self.first(), "gateway settings acme-eab-kid=shop acme-eab-key=abcd").expect(2).err,
+            &["@FILE"],
+        );
+        self.pebble.write("eab", &EAB_KEY.replace('c', "d"));
+        self.ctl(&format!("gateway settings acme={DIRECTORY} acme-eab-kid=shop acme-eab-key=@{dir}/eab"));
+        self.until_explained("shop.test", "xternal account binding");
+    }
+
     fn first_order(&self) {
         self.cluster.hosts[1].net.sh("nft 'table ip closed { chain c { type filter hook input priority 0; tcp dport 80 reject with tcp reset; }; }'");
-        self.ctl(&format!("gateway settings acme={DIRECTORY} acme-roots=@{}/tls.pem", self.pebble.dir));
+        self.pebble.write("eab", &format!("{EAB_KEY}\n"));
+        let shown = self.ctl(&format!("gateway settings acme-eab-key=@{}/eab", self.pebble.dir))
+            + &self.ctl("get audit -o json");
+        assert_has(&shown, &["acme-eab-key=(hidden)", &format!("!{EAB_KEY}")]);
         eventually("the authority's words", || self.ctl("events").contains("connection refused"));
         self.cluster.hosts[1].net.sh("nft delete table ip closed");
         self.ctl("gateway retry");
@@ -148,7 +166,7 @@ impl Lab {
         for host in &self.cluster.hosts {
             // How the PEM of every P-256 key begins.
             assert_eq!(
-                host.net.sh(&format!("grep -rlsF MIGHAgEAMBMGByqGSM49 {} || true", host.path(""))),
+                host.net.sh(&format!("grep -rlsF -e MIGHAgEAMBMGByqGSM49 -e {EAB_KEY} {} || true", host.path(""))),
                 "",
                 "keys on disk"
             );
@@ -194,6 +212,8 @@ while [ -e config ] && [ ! -e go ]; do sleep 0.1; done
         for host in &self.cluster.hosts {
             host.net.sh(&format!("install {}/hook {}", self.pebble.dir, host.path("server/acme-dns-hook")));
         }
+        // The next order is that of a new account, without a binding.
+        self.ctl("gateway settings acme-email=ops@shop.test acme-eab-kid=off acme-eab-key=off");
         self.first().apply(&self.chat("host: '*.apps.test'"));
         eventually("the hook runs", || self.pebble.read("calls").contains("present _acme-challenge.apps.test. "));
         self.until_explained("a.apps.test", "is being ordered");

@@ -51,6 +51,8 @@ pub struct Zone {
     networks: HashMap<String, Network>,
     /// The service and the reverse name of each service address.
     service_names: HashMap<IpAddr, (usize, Name)>,
+    /// Where containers reach this node's gateway; `None` while it lacks a port.
+    pub gateway: Option<Ipv4Addr>,
     serial: u32,
     soa_wire: Vec<u8>,
 }
@@ -126,8 +128,17 @@ impl Zone {
         match self.find_for(labels, asker) {
             // A forwarded query would carry data out of an internal network.
             NameMeaning::Outside if asker.is_some_and(|asker| asker.service.is_internal) => NameMeaning::Nothing,
+            NameMeaning::Outside => {
+                asker.and_then(|asker| self.find_route(labels, asker)).unwrap_or(NameMeaning::Outside)
+            }
             found => found,
         }
+    }
+
+    fn find_route(&self, labels: &[&[u8]], asker: Asker<'_>) -> Option<NameMeaning<'_>> {
+        let gateway = self.gateway?;
+        let project = self.table.gateway.local_hosts.get(str::from_utf8(&labels.join(&b'.')).ok()?)?;
+        (project.is_empty() || project.as_bytes() == &*asker.service.project).then_some(NameMeaning::Gateway(gateway))
     }
 
     fn find_for(&self, labels: &[&[u8]], asker: Option<Asker<'_>>) -> NameMeaning<'_> {

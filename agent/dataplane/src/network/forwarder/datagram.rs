@@ -1,6 +1,7 @@
 //! Receives and answers datagrams on a socket that is bound to all addresses, so that the answer comes from the address
 //! that was asked. Left to the routes, it would come from the host's first one, and clients would drop it.
 
+use std::cell::RefCell;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsRawFd;
@@ -11,6 +12,11 @@ use nix::sys::socket::{
 };
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
+
+pub(super) const DATAGRAM_MAX_BYTES: usize = 65_535;
+
+// Not one for each socket: a range has thousands of ports.
+thread_local!(static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; DATAGRAM_MAX_BYTES]));
 
 /// Who has sent a datagram, and to which address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,8 +33,8 @@ pub(super) fn prepare(socket: &UdpSocket) -> io::Result<()> {
     }
 }
 
-pub(super) async fn receive(socket: &UdpSocket, packet: &mut [u8]) -> io::Result<(usize, Caller)> {
-    let receive = || {
+pub(super) async fn receive(socket: &UdpSocket) -> io::Result<(Vec<u8>, Caller)> {
+    let receive = |packet: &mut Vec<u8>| {
         let (mut parts, mut control) = ([IoSliceMut::new(packet)], [0; 64]);
         let message =
             recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::empty())?;
@@ -45,9 +51,10 @@ pub(super) async fn receive(socket: &UdpSocket, packet: &mut [u8]) -> io::Result
             v4.or_else(|| from.as_sockaddr_in6().map(|from| SocketAddr::from(*from)))
         });
         let asked = asked.filter(|address| !address.is_multicast());
-        Ok((message.bytes, Caller { from: client.ok_or(io::ErrorKind::InvalidData)?, asked }))
+        let length = message.bytes;
+        Ok((packet[..length].to_vec(), Caller { from: client.ok_or(io::ErrorKind::InvalidData)?, asked }))
     };
-    socket.async_io(Interest::READABLE, receive).await
+    socket.async_io(Interest::READABLE, || BUFFER.with_borrow_mut(receive)).await
 }
 
 /// Fails instead of waiting.

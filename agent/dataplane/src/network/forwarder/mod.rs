@@ -9,6 +9,7 @@
 mod balance;
 mod datagram;
 mod dial;
+mod flow_counts;
 mod listen;
 mod relay;
 mod tcp;
@@ -32,6 +33,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::flow_counts::FlowCounts;
 use crate::dns::zone::Zone;
 use crate::sockets::{Registration, Sockets};
 use balance::Balance;
@@ -64,6 +66,7 @@ struct Shared {
     zone: watch::Receiver<Arc<Zone>>,
     balance: Balance,
     dialer: Dialer,
+    flow_counts: Arc<FlowCounts>,
 }
 
 impl Shared {
@@ -133,6 +136,7 @@ pub struct Forwarder {
     listeners: BTreeMap<ListenerKey, Listener>,
     zone: watch::Receiver<Arc<Zone>>,
     dialer: Dialer,
+    flow_counts: Arc<FlowCounts>,
     serving: TaskTracker,
     stop: CancellationToken,
     registry: Sockets,
@@ -146,7 +150,15 @@ impl Forwarder {
         registry: Sockets,
         stop: CancellationToken,
     ) -> Forwarder {
-        Forwarder { listeners: BTreeMap::new(), zone, dialer, serving: TaskTracker::new(), stop, registry }
+        Forwarder {
+            listeners: BTreeMap::new(),
+            zone,
+            dialer,
+            flow_counts: Arc::default(),
+            serving: TaskTracker::new(),
+            stop,
+            registry,
+        }
     }
 
     /// Opens new listeners, closes obsolete ones, and returns the status of each port.
@@ -227,7 +239,13 @@ impl Forwarder {
         let service = route.service.clone();
         let (sender, receiver) = watch::channel(route);
         let (zone, dialer) = (self.zone.clone(), self.dialer.clone());
-        let shared = Arc::new(Shared { route: receiver, zone, balance: Balance::default(), dialer });
+        let shared = Arc::new(Shared {
+            route: receiver,
+            zone,
+            balance: Balance::default(),
+            dialer,
+            flow_counts: Arc::clone(&self.flow_counts),
+        });
         let (sockets, stop) = (TaskTracker::new(), self.stop.child_token());
         let bind = || listen::bind(place.protocol, place.host_ip, place.candidates());
         let (listeners, _registration) = self.registry.open(serde_json::to_string(place)?, bind)?;

@@ -1,7 +1,7 @@
 //! Forwards a published UDP port. Each client address is a flow that sticks to one endpoint until it is idle.
 //!
-//! Never queues: a reply that cannot be sent at once is dropped. Never rejects a new client: at the flow limit, the
-//! flows closest to expiry are evicted. `forwarder` spawns `Port::serve`.
+//! Never queues: a reply that cannot be sent at once is dropped. Never rejects a new client: at the flow limit of the
+//! port or of its project, the port's flows closest to expiry are evicted. `forwarder` spawns `Port::serve`.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -17,7 +17,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Shared;
-use super::datagram::{self, Caller};
+use super::datagram::{self, Caller, DATAGRAM_MAX_BYTES};
+use super::flow_counts::Counted;
 
 /// Idle timeout of a flow. `ruleset` makes conntrack remember it for longer.
 pub(super) const IDLE: Duration = Duration::from_secs(180);
@@ -33,7 +34,6 @@ pub(super) const FLOWS_MAX: usize = 4_096;
 const FLOWS_ENDED: usize = FLOWS_MAX / 16;
 /// How long a new flow's first packet waits for evicted flows to close.
 const ROOM_WITHIN: Duration = Duration::from_millis(100);
-const DATAGRAM_MAX_BYTES: usize = 65_535;
 /// Replies relayed in one batch, so that a busy flow does not starve others.
 const REPLIES_PER_TURN: usize = 32;
 /// Pause after a receive error.
@@ -84,16 +84,15 @@ impl Port {
 
     /// Relays until stopped.
     pub(super) async fn serve(self: Arc<Port>, handed_over: CancellationToken) {
-        let mut packet = vec![0; DATAGRAM_MAX_BYTES];
         loop {
             let received = tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return,
                 () = handed_over.cancelled() => return,
-                received = datagram::receive(&self.socket, &mut packet) => received,
+                received = datagram::receive(&self.socket) => received,
             };
             match received {
-                Ok((length, client)) => self.relay(&packet[..length], client).await,
+                Ok((packet, client)) => self.relay(&packet, client).await,
                 Err(error) => {
                     tracing::warn!(%error, "cannot receive on a published port");
                     tokio::time::sleep(ERROR_PAUSE).await;
@@ -134,6 +133,10 @@ impl Port {
 
     async fn open(self: &Arc<Port>, client: Caller) -> Option<Arc<Flow>> {
         let endpoint = self.shared.one_target()?;
+        let counted = self.shared.flow_counts.add(&self.shared.route.borrow().service.project);
+        if counted.is_excess() {
+            self.make_room();
+        }
         let place = match Arc::clone(&self.places).try_acquire_owned() {
             Ok(place) => place,
             Err(_) => {
@@ -156,7 +159,7 @@ impl Port {
         if let Some(before) = before {
             before.shorten(|heard| heard.replaced = true);
         }
-        self.tasks.spawn(Arc::clone(self).reply(Arc::clone(&flow), place));
+        self.tasks.spawn(Arc::clone(self).reply(Arc::clone(&flow), (place, counted)));
         Some(flow)
     }
 
@@ -175,7 +178,7 @@ impl Port {
     }
 
     /// Relays the endpoint's replies until the flow expires, is refused or is stopped, even after it was replaced.
-    async fn reply(self: Arc<Port>, flow: Arc<Flow>, _place: OwnedSemaphorePermit) {
+    async fn reply(self: Arc<Port>, flow: Arc<Flow>, _places: (OwnedSemaphorePermit, Counted)) {
         loop {
             let end = flow.end();
             tokio::select! {

@@ -175,6 +175,8 @@ fn our_labels_win() {
         ("wherry.address", "10.210.3.9"),
         ("tier", "front"),
         ("wherryx", "y"),
+        ("com.docker.compose.project", "shop.wherry"),
+        ("com.docker.compose.service", "web"),
     ];
     assert_eq!(made, expect.map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect());
 }

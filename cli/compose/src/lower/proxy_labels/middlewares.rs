@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use proto_model::route::{BasicAuth, Cors, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, RewritePath};
+use proto_model::route::{
+    BasicAuth, Cors, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, RewritePath, comma_list,
+};
 
 use super::options::{Options, Refusal};
 use crate::words::duration_ms;
@@ -30,6 +32,12 @@ pub(super) fn read(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal
         "buffering" => return buffering(options),
         // The gateway never guesses a type.
         "contenttype" if options.accept("autodetect", &["false"]) => return Ok(Vec::new()),
+        // The gateway repeats a request wherever that is safe.
+        "retry" => {
+            options.number::<u32>("attempts")?;
+            options.take("initialinterval");
+            return Ok(Vec::new());
+        }
         "redirectscheme" if options.accept("scheme", &["https"]) => {
             options.accept("port", &["443"]);
             Middleware::RedirectToHttps(options.flag("permanent"))
@@ -48,10 +56,21 @@ pub(super) fn read(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal
         "replacepathregex" => rewrite(options.required("regex")?, options.required("replacement")?),
         "compress" => {
             options.accept("compress", &["true", ""]);
+            let is_never_compressed =
+                |kind: &String| kind == "text/event-stream" || kind.starts_with("application/grpc");
+            if let Some(label) =
+                options.take("excludedcontenttypes").filter(|l| !comma_list(&l.value).iter().all(is_never_compressed))
+            {
+                return Err(label.unsupported());
+            }
             options.number("minresponsebodybytes")?.map_or(Middleware::COMPRESS, Middleware::Compress)
         }
         "ipallowlist" | "ipwhitelist" => Middleware::Allow(options.list("sourcerange")),
         "ratelimit" => return rate_limit(options),
+        "basicauth" if options.has("usersfile") => {
+            let why = "a file in Traefik's container cannot be read here; copy its lines into `users`";
+            return Err(options.take("usersfile").unwrap_or(options.first).refusal(why));
+        }
         "basicauth" => Middleware::BasicAuth(BasicAuth {
             users: options.list("users"),
             realm: options.text("realm").unwrap_or_default(),
@@ -92,17 +111,21 @@ fn buffering(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal> {
 
 fn headers(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal> {
     let [request, mut response] = ["customrequestheaders.", "customresponseheaders."].map(|start| {
-        BTreeMap::from_iter(options.take_below(start).into_iter().map(|(name, label)| (name, label.value.clone())))
+        BTreeMap::from_iter(options.take_below(start).into_iter().map(|(name, label)| (name, one_line(&label.value))))
     });
     for (option, header, value) in SWITCHED_HEADERS {
         response.extend(options.flag(option).then(|| (header.to_owned(), value.to_owned())));
     }
     for (option, header) in WRITTEN_HEADERS {
-        response.extend(options.text(option).filter(|value| !value.is_empty()).map(|value| (header.to_owned(), value)));
+        response.extend(
+            options.text(option).filter(|value| !value.is_empty()).map(|value| (header.to_owned(), one_line(&value))),
+        );
     }
-    let more = [("stsincludesubdomains", "; includeSubDomains"), ("stspreload", "; preload"), ("forcestsheader", "")];
+    let more = [("stsincludesubdomains", "; includeSubDomains"), ("stspreload", "; preload")];
     let more = more.map(|(option, text)| if options.flag(option) { text } else { "" }).concat();
+    let (is_forced, mut hsts_https_only) = (options.flag("forcestsheader"), false);
     if let Some(seconds @ 1..) = options.number::<u64>("stsseconds")? {
+        hsts_https_only = !is_forced;
         response.insert("strict-transport-security".to_owned(), format!("max-age={seconds}{more}"));
     }
     let redirect = match (options.flag("sslredirect"), options.text("sslhost")) {
@@ -118,8 +141,13 @@ fn headers(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal> {
     options.accept("sslproxyheaders.x-forwarded-proto", &["https"]);
     options.accept("hostsproxyheaders", &["x-forwarded-host"]);
     options.accept("sslforcehost", &["false"]);
-    let changes = Middleware::Headers(HeaderChanges { request, response });
+    let changes = Middleware::Headers(HeaderChanges { request, response, hsts_https_only });
     Ok(redirect.into_iter().chain([changes]).chain(cors(options)?).collect())
+}
+
+/// A long value is often written over several lines, and Traefik sends their ends as spaces.
+fn one_line(value: &str) -> String {
+    if value.contains('\n') { value.replace(['\r', '\n'], " ").trim().to_owned() } else { value.to_owned() }
 }
 
 fn cors(options: &mut Options<'_>) -> Result<Option<Middleware>, Refusal> {

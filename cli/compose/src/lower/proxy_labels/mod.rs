@@ -2,15 +2,16 @@
 //!
 //! They stay on the containers. One that is not understood refuses its route, not the file, and that route answers 503.
 
+pub mod chain;
 mod middlewares;
-mod options;
+pub mod options;
 mod others;
 mod traefik;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::route::rule::Rule;
-use proto_model::route::{FEWER_PATTERNS, Route, is_label_proxy, memory_of};
+use proto_model::route::{FEWER_PATTERNS, IMPORT_MIDDLEWARES, Route, is_label_proxy, memory_of};
 
 use super::super::tree::{Mark, Node, Value};
 use super::model::Service;
@@ -91,8 +92,13 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
             cx.notice(*at, format!("route `{}` is refused: {why}", route.name));
         }
         if let Some(Refusal { why, .. }) = refusal.or_else(|| unclear.get(&service).cloned()) {
-            let Route { name, rule, priority, scheme, domains, .. } = route;
-            route = Route { name, rule, priority, scheme, domains, refused: Some(why), ..Route::default() };
+            route = route.refusing(why);
+        }
+        // `apply` hears from the servers whether the cluster has them.
+        let named = Vec::from_iter(route.named_middlewares()).join("`, `");
+        if cx.checks_all_keys() && !named.is_empty() {
+            let needs = format!("route `{}` needs `{named}` among the cluster's middlewares", route.name);
+            cx.remark(label.at, format!("{needs}; an admin defines those with {IMPORT_MIDDLEWARES}"));
         }
         services[service].spec.routes.extend(route.check().ok().map(|_| Route { from_labels: true, ..route }));
     }

@@ -35,18 +35,24 @@ pub struct Options<'a> {
     pub first: &'a Label,
     /// By the rest of their keys, in lower case.
     labels: BTreeMap<String, &'a Label>,
-    contradicted: Option<&'a Label>,
+    /// What is wrong with the labels as a whole.
+    flaw: Option<Refusal>,
 }
 
 impl<'a> Options<'a> {
     pub fn new(first: &'a Label) -> Options<'a> {
-        Options { first, labels: BTreeMap::new(), contradicted: None }
+        Options { first, labels: BTreeMap::new(), flaw: None }
     }
 
     pub fn add(&mut self, key: &str, label: &'a Label) {
         if self.labels.insert(key.to_ascii_lowercase(), label).is_some_and(|earlier| earlier.value != label.value) {
-            self.contradicted = Some(label);
+            self.refuse(label.refusal("it is written twice, with different values"));
         }
+    }
+
+    /// Makes `finish` fail.
+    pub fn refuse(&mut self, refusal: Refusal) {
+        self.flaw = Some(refusal);
     }
 
     /// Whether a key is this word, or begins with it and a dot.
@@ -101,7 +107,6 @@ impl<'a> Options<'a> {
     }
 
     pub fn finish(self) -> Result<(), Refusal> {
-        let twice = self.contradicted.map(|label| label.refusal("it is written twice, with different values"));
-        twice.or(self.labels.values().next().map(|label| label.unsupported())).map_or(Ok(()), Err)
+        self.flaw.or(self.labels.values().next().map(|label| label.unsupported())).map_or(Ok(()), Err)
     }
 }

@@ -1,18 +1,23 @@
-//! Routers and services in the labels of Traefik 2 and 3. Names are shared within the project.
+//! Routers and services in the labels of Traefik 2 and 3. Names are shared within the project, and a middleware that
+//! it does not define is one of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::route::rule::{Rule, host_name};
-use proto_model::route::{MIDDLEWARES_MAX, Middleware, Route, RouteScheme, comma_list};
+use proto_model::route::{Middleware, Route, RouteScheme, comma_list};
 
 use super::super::routes::sticky_cookie;
+use super::chain::{self, Meant};
 use super::options::{Label, Options, Refusal};
-use super::{Findings, Found, Labelled, middlewares};
+use super::{Findings, Found, Labelled};
+use crate::tree::Mark;
 
 const SECURE_ENTRYPOINTS: [&str; 5] = ["websecure", "https", "secure", "web-secure", "web-secured"];
 const PLAIN_ENTRYPOINTS: [&str; 3] = ["web", "http", "insecure"];
-/// They tell Traefik which containers are its own, and how to reach them.
-const WITHOUT_MEANING: [&str; 5] = ["docker.network", "docker.lbswarm", "swarm.network", "swarm.lbswarm", "constraint"];
+/// They tell Traefik which containers are its own, and how to reach them. The last two are of Traefik 1, and later
+/// versions ignore them.
+const WITHOUT_MEANING: [&str; 7] =
+    ["docker.network", "docker.lbswarm", "swarm.network", "swarm.lbswarm", "constraint", "port", "backend"];
 
 /// By `http.routers` or the like, and name.
 #[derive(Default)]
@@ -55,7 +60,7 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
             Route { name: name.clone(), rule: label.value.clone(), priority: i64::MAX, scheme, ..Route::default() };
         let mut found = Found { service, route, label, refusal: None };
         let shared = (definition.owners.len() > 1).then(|| label.refusal("several services define this router"));
-        found.refusal = all.router(protocol, options, services, &mut found).err().or(shared);
+        found.refusal = all.router(protocol, options, services, &mut found, &mut findings.notices).err().or(shared);
         let is_bare = found.route.scheme == RouteScheme::Http && !definition.options.has("entrypoints");
         if is_bare && all_are_bare {
             found.route.scheme = RouteScheme::Both;
@@ -69,7 +74,7 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
 /// A router without entrypoints and `tls` gets HTTPS only if Traefik's unseen file turns TLS on for all. Beside routers
 /// that differ, it gets HTTPS here if it protects something. Returns a notice.
 fn choose_scheme(Found { route, refusal, .. }: &mut Found<'_>) -> String {
-    let protects = refusal.is_some() || route.middlewares.iter().any(Middleware::restricts_access);
+    let protects = refusal.is_some() || route.middlewares.iter().any(Middleware::may_restrict_access);
     let (scheme, words) =
         if protects { (RouteScheme::Both, "HTTP and HTTPS") } else { (RouteScheme::Http, "HTTP only") };
     route.scheme = scheme;
@@ -120,20 +125,21 @@ impl<'a> Definitions<'a> {
         mut options: Options<'a>,
         services: &[Labelled],
         found: &mut Found<'a>,
+        notices: &mut Vec<(Mark, String)>,
     ) -> Result<(), Refusal> {
         let route = &mut found.route;
         route.priority =
             options.number("priority")?.filter(|priority| *priority != 0).unwrap_or(route.rule.len() as i64);
         entrypoints(&mut options, route)?;
         if let Some(label) = options.take("middlewares") {
-            route.middlewares = self.middlewares(protocol, label, &mut 0)?;
+            route.middlewares = chain::of_list(label, &|name, by| self.middleware(protocol, name, by))?;
         }
         if options.accept("service", &["noop@internal"]) {
             return options.finish();
         }
         if let Some(definition) = self.service(protocol, options.take("service"), found)? {
             found.service = definition.owners.first().copied().unwrap_or(found.service);
-            load_balancer(definition, &mut found.route)?;
+            load_balancer(definition, &mut found.route, notices)?;
         }
         if found.route.port == 0 {
             found.route.port = services[found.service].ports.first().copied().unwrap_or(0);
@@ -161,25 +167,16 @@ impl<'a> Definitions<'a> {
         }
     }
 
-    /// `count` ends chains that contain themselves.
-    fn middlewares(&self, protocol: &str, list: &Label, count: &mut usize) -> Result<Vec<Middleware>, Refusal> {
-        let mut all = Vec::new();
-        for name in comma_list(&list.value) {
-            *count += 1;
-            if *count > MIDDLEWARES_MAX {
-                return Err(list.refusal("there are too many middlewares, or a chain contains itself"));
+    /// The project's own middleware of this name, or else the cluster's.
+    fn middleware(&self, protocol: &str, reference: &str, by: &Label) -> Result<Meant<'a>, Refusal> {
+        let own = self.named(format!("{protocol}.middlewares"), reference, by);
+        match (own, reference.split_once('@').unwrap_or((reference, ""))) {
+            (Ok(definition), _) => Ok(Meant::Defined(definition.options.clone())),
+            (Err(_), (name, provider)) if protocol == "http" && provider != "internal" => {
+                Ok(Meant::OfCluster(name.to_ascii_lowercase()))
             }
-            let mut options = self.named(format!("{protocol}.middlewares"), &name, list)?.options.clone();
-            let read = match options.take("chain.middlewares") {
-                Some(chain) => self.middlewares(protocol, chain, count)?,
-                None => middlewares::read(&mut options)?,
-            };
-            let first = options.first;
-            options.finish()?;
-            read.iter().try_for_each(Middleware::check).map_err(|why| first.refusal(&why))?;
-            all.extend(read);
+            (Err(missing), _) => Err(missing),
         }
-        Ok(all)
     }
 }
 
@@ -207,10 +204,21 @@ fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refus
         (_, 0) => RouteScheme::Https,
         _ => RouteScheme::Both,
     };
+    options.accept("tls.options", &["default", "default@file"]);
+    if let Some(label) = options.take("tls.options") {
+        return Err(label.refusal(
+            "these options may demand client certificates, which the gateway cannot; if they only set versions and \
+             ciphers, remove the label",
+        ));
+    }
     Ok(())
 }
 
-fn load_balancer(definition: &Definition<'_>, route: &mut Route) -> Result<(), Refusal> {
+fn load_balancer(
+    definition: &Definition<'_>,
+    route: &mut Route,
+    notices: &mut Vec<(Mark, String)>,
+) -> Result<(), Refusal> {
     let mut options = definition.options.clone();
     if definition.owners.len() > 1 {
         return Err(options.first.refusal("several services define it; use `deploy.replicas` of one"));
@@ -222,6 +230,18 @@ fn load_balancer(definition: &Definition<'_>, route: &mut Route) -> Result<(), R
     route.h2c = !options.accept("server.scheme", &["http"]) && options.accept("server.scheme", &["h2c"]);
     route.backend_tls = options.accept("server.scheme", &["https"]);
     options.accept("passhostheader", &["true"]);
+    let mut without_effect = |label: &Label, why: &str| {
+        notices.push((label.at, format!("`{:.200}` has no effect: {why}", label.key)));
+    };
+    if let Some((_, label)) = options.take_below("healthcheck.").first() {
+        without_effect(label, "the gateway follows the service's `healthcheck`");
+    }
+    if let Some(label) = options.take("serverstransport") {
+        without_effect(
+            label,
+            "the gateway never checks a container's certificate, and `idle_timeout` is its only timeout",
+        );
+    }
     let sticky =
         ["sticky", "sticky.cookie", "sticky.cookie.httponly", "sticky.cookie.secure"].map(|key| options.flag(key));
     let is_sticky = options.accept("sticky.cookie.samesite", &["lax"]) || sticky.contains(&true);

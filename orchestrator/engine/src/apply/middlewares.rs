@@ -1,0 +1,110 @@
+//! Defines and removes the cluster's named middlewares.
+
+use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::route::{ForwardAuth, Middleware, check_named};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::done;
+use crate::gateway::services_named;
+use crate::model::gateway::NamedMiddleware;
+use crate::outcome::{FieldProblem, Outcome, Rejection};
+use crate::routes::{ROUTES_MAX_BYTES, routes, users_of, weight};
+use crate::state::State;
+
+const NAMED_MAX: usize = 1_000;
+
+fn problem(name: &str, message: String, hint: &str) -> FieldProblem {
+    FieldProblem { field: format!("middlewares.{name:.100}"), message, hint: hint.to_owned() }
+}
+
+pub(super) fn put(state: &mut State, wanted: &BTreeMap<String, Vec<Middleware>>, replace: bool) -> Outcome {
+    let (mut gateway, mut problems) = ((*state.gateway).clone(), Vec::new());
+    for (name, steps) in wanted.iter().take(NAMED_MAX + 1) {
+        match define(state, name, steps, replace) {
+            Ok(defined) => _ = gateway.middlewares.insert(name.clone(), defined),
+            Err(problem) => problems.push(problem),
+        }
+    }
+    let all = || routes(state).map(|(_, route)| route);
+    let limit = weight(&state.gateway, all(), usize::MAX).max(ROUTES_MAX_BYTES);
+    let mut refuse = |message: String, hint: &str| {
+        problems.push(FieldProblem { field: "middlewares".to_owned(), message, hint: hint.to_owned() });
+    };
+    if gateway.middlewares.len() > NAMED_MAX {
+        refuse(format!("a cluster can have at most {NAMED_MAX} named middlewares"), "remove those that are not used");
+    } else if weight(&gateway, all(), limit) > limit {
+        let of = |name: &&ProjectName| weight(&gateway, state.services_of(name).flat_map(|s| &s.spec.routes), limit);
+        let largest = state.projects().map(|project| &project.name).max_by_key(of);
+        let hint = largest.map(|name| format!("make them shorter, or have fewer routes of project `{name}` use them"));
+        refuse("with them, the cluster's routes would be larger than 1 MiB".to_owned(), &hint.unwrap_or_default());
+    }
+    if !problems.is_empty() {
+        return Outcome::Rejected(Rejection::Inadmissible(problems));
+    }
+    let changed = *state.gateway != gateway;
+    state.gateway = Arc::new(gateway);
+    done(state, changed)
+}
+
+fn define(
+    state: &State,
+    name: &str,
+    steps: &[Middleware],
+    replace: bool,
+) -> Result<Arc<NamedMiddleware>, FieldProblem> {
+    check_named(name, steps).map_err(|why| problem(name, why, ""))?;
+    let present = state.gateway.middlewares.get(name);
+    if present.is_some_and(|present| present.steps != steps) && !replace {
+        let message = format!("the cluster has another middleware named `{name}`");
+        return Err(problem(name, message, "add `--replace` to change it for all routes that use it"));
+    }
+    let mut auth_services = BTreeMap::new();
+    for step in steps {
+        let Middleware::ForwardAuth(auth) = step else { continue };
+        // Importing the same file again must not hand the login to a service that has come since. Only `replace`
+        // looks for another, once the first is gone.
+        let known = present.and_then(|present| present.auth_services.get(&auth.url));
+        let service = match known.filter(|key| !replace || state.service(key).is_some()) {
+            Some(key) => key.clone(),
+            None => auth_service(state, name, auth)?,
+        };
+        auth_services.insert(auth.url.clone(), service);
+    }
+    Ok(Arc::new(NamedMiddleware { steps: steps.to_vec(), auth_services }))
+}
+
+fn auth_service(state: &State, name: &str, auth: &ForwardAuth) -> Result<ServiceKey, FieldProblem> {
+    let host = auth.service_name().unwrap_or_default();
+    match Vec::from_iter(services_named(state, &host).map(|service| &service.key))[..] {
+        [] => {
+            let message = format!("forward auth names `{host}`, which is no service of the cluster");
+            Err(problem(
+                name,
+                message,
+                "apply the project with that service first, or leave this one out with `--only`",
+            ))
+        }
+        [first, .., last] if first.project != last.project => {
+            let message = format!("forward auth names `{host}`, which is both `{first}` and `{last}`");
+            Err(problem(name, message, &format!("name the project, too, as in `{}.{}`", first.service, first.project)))
+        }
+        [only, ..] => Ok(only.clone()),
+    }
+}
+
+pub(super) fn remove(state: &mut State, names: &BTreeSet<String>) -> Outcome {
+    let (mut gateway, users) = ((*state.gateway).clone(), users_of(state));
+    for name in names {
+        let fault = match (gateway.middlewares.remove(name), users.get(name.as_str()).and_then(BTreeSet::first)) {
+            (None, _) => problem(name, "there is no such middleware".to_owned(), "see `ctl gateway middleware list`"),
+            (_, Some(user)) => {
+                problem(name, format!("a route of `{user}` uses it"), "take it out of that route, and apply, first")
+            }
+            _ => continue,
+        };
+        return Outcome::Rejected(Rejection::Inadmissible(vec![fault]));
+    }
+    state.gateway = Arc::new(gateway);
+    done(state, !names.is_empty())
+}

@@ -1,0 +1,80 @@
+//! An admin defines middlewares once, and the routes of other projects use them by name.
+
+use tests::docker::dev::project;
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::host::Host;
+
+use crate::gateway::backend;
+use crate::gateway::site::assert_has;
+use crate::hosts::setup::eventually;
+use crate::network::setup::idle;
+
+const IMPORT: &str = "ctl gateway middleware import";
+const LOGIN: &str = "
+http:
+  routers: {dashboard: {rule: Host(`traefik.test`), service: api@internal}}
+  middlewares:
+    login:
+      forwardAuth: {address: 'http://sso:9000/verify', authResponseHeaders: [Remote-User]}
+    bouncer:
+      plugin: {crowdsec: {enabled: true}}
+";
+const CHAIN: &str = r#"
+[http.middlewares.marked.headers.customResponseHeaders]
+X-Marked = "one"
+[http.middlewares.secured.chain]
+middlewares = ["marked", "login@file"]
+"#;
+
+#[test]
+fn routes_fail_closed_until_their_middleware_is_imported_and_then_follow_it() {
+    let host = Host::alone(EngineKind::Installed);
+    let until_served = |words: &str, part: &str| {
+        let curl = || host.net.sh(&format!("curl -si --connect-to ::127.0.0.1: {words} || true"));
+        eventually(&format!("{part} from {words}"), || curl().contains(part));
+    };
+    let labels = "labels: {traefik.enable: 'true', traefik.http.routers.r.rule: 'Host(`a.test`)', \
+                  traefik.http.routers.r.middlewares: secured@file, \
+                  traefik.http.services.s.loadbalancer.server.port: 9000}";
+    let native = "x-wherry: {http: {host: b.test, scheme: http, port: 9000, middlewares: [login]}}";
+    let applied = host.apply(&project("p", &[idle("web", labels), idle("sso", native)]));
+    assert_has(&applied.err, &["has a middleware `secured`", IMPORT]);
+    backend::start(&host.task("p-web-1").net, "0.0.0.0:9000");
+    until_served("http://a.test/", " 503");
+    assert_has(&host.sh("ctl why a.test").out, &["`secured`", IMPORT]);
+
+    host.write("login.yaml", LOGIN);
+    host.write("chain.toml", CHAIN);
+    host.refuses(&format!("{IMPORT} chain.toml"), "chain.toml:5:1: `http.middlewares.secured.chain.middlewares`");
+    let import = format!("{IMPORT} login.yaml chain.toml");
+    host.refuses(&import, "add `--only login,marked,secured`");
+    let import = format!("{import} --only login,marked,secured");
+    // It shares no network with the routes, and their project has a service of the same name.
+    host.apply(&project("auth", &[idle("sso", "")]));
+    backend::start(&host.task("auth-sso-1").net, "0.0.0.0:9000");
+    host.refuses(&import, "as in `sso.auth`");
+    assert_eq!(host.ok("ctl gateway middleware list -o json | jq '.items | length'"), "0");
+    host.write("login.yaml", &LOGIN.replace("//sso:", "//sso.auth:"));
+    assert_has(&host.ok(&import), &["headers,forward_auth", "auth/sso", "p/web"]);
+    until_served("http://a.test/x", " 302");
+    until_served("http://b.test/x", " 302");
+    until_served("-b s=1 http://a.test/", "> remote-user: ann");
+
+    host.write("chain.toml", &CHAIN.replace("one", "two"));
+    host.refuses(&import, "add `--replace`");
+    until_served("http://a.test/", "X-Marked: one");
+    let member = host.sh(&format!("{IMPORT} login.yaml chain.toml --only marked@file --replace")).expect(0);
+    assert_has(&member.err, &["`secured` keeps its earlier steps"]);
+    host.ok(&format!("{import} --replace"));
+    until_served("http://a.test/", "X-Marked: two");
+
+    host.refuses("ctl gateway middleware remove marked secured", "a route of `p/web` uses it");
+    host.ok("ctl gateway middleware remove marked; ctl delete project auth --yes");
+    until_served("-b s=1 http://a.test/", " 503");
+    assert_has(&host.sh("ctl why a.test").out, &["auth/sso, which does not exist"]);
+    assert_has(&host.ok(&format!("{IMPORT} login.yaml --only login")), &["auth/sso"]);
+    assert_has(&host.ok("ctl get audit"), &["PutMiddlewares", "RemoveMiddlewares"]);
+
+    let open = idle("web", &labels.replace("middlewares: secured@file", "priority: 1"));
+    assert_has(&host.submit("plan", &project("p", &[open])).err, &["loses its login or allowlist at once"]);
+}
