@@ -56,8 +56,8 @@ gateway: ## the gateway's tests at full length: 1 000 000 requests, 20 updates, 
 	WHERRY_FUZZ=10000000 cargo test --profile fuzz --locked -p gateway fuzz
 
 gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those three and wrk
-	cargo build --release --locked -p gateway --example standalone
-	tests/gateway-bench $(or $(CARGO_TARGET_DIR),target)/release/examples/standalone
+	cargo build --profile dist --locked -p gateway --example standalone
+	tests/gateway-bench $(or $(CARGO_TARGET_DIR),target)/dist/examples/standalone
 
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \

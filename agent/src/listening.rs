@@ -10,8 +10,9 @@ use std::time::Duration;
 use agent_dataplane::publish::publish;
 use proto::assignment::AssignmentSet;
 use proto::endpoint::{EndpointState, EndpointTable};
-use proto::id::TaskId;
+use proto::id::{ServiceKey, TaskId};
 use proto::node::ClosedPort;
+use proto::route::unmarked;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -78,6 +79,16 @@ fn targets(set: &AssignmentSet, table: &EndpointTable, view: &View) -> BTreeSet<
     let mut ports: BTreeMap<_, Vec<u16>> = BTreeMap::new();
     for served in table.gateway.routes.iter().filter(|served| served.route.port != 0) {
         ports.entry(&served.service).or_default().push(served.route.port);
+    }
+    for served in &table.gateway.routes {
+        for auth in served.route.forward_auths() {
+            // One project's mistake must not raise an alert about another. A marked URL is an admin's.
+            let is_watched =
+                |login: &&ServiceKey| login.project == served.service.project || unmarked(&auth.url).is_some();
+            if let Some(login) = served.auth_services.get(&auth.url).filter(is_watched) {
+                ports.entry(login).or_default().extend(auth.port());
+            }
+        }
     }
     let ready = view.own.endpoints.iter().filter(|(_, own)| own.state == EndpointState::Ready);
     let of_task = |id: TaskId| {

@@ -4,12 +4,15 @@
 //! address.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -17,9 +20,37 @@ use tokio_rustls::client::TlsStream;
 /// For HTTP/1.1 and HTTP/2.
 static CONFIGS: LazyLock<[Result<Arc<ClientConfig>, Error>; 2]> = LazyLock::new(|| ["http/1.1", "h2"].map(config));
 
-pub async fn connect(stream: TcpStream, http2: bool) -> io::Result<TlsStream<TcpStream>> {
+pub async fn connect(stream: TcpStream, http2: bool) -> io::Result<BackendTls> {
     let config = CONFIGS[usize::from(http2)].clone().map_err(io::Error::other)?;
-    TlsConnector::from(config).connect(ServerName::from(stream.peer_addr()?.ip()), stream).await
+    TlsConnector::from(config).connect(ServerName::from(stream.peer_addr()?.ip()), stream).await.map(BackendTls)
+}
+
+/// Takes a close without TLS's `close_notify` for the end of the stream, as browsers do. Many small servers end a body
+/// that way. One with a length, or in chunks, is still noticed if it is cut short.
+#[derive(Debug)]
+pub struct BackendTls(TlsStream<TcpStream>);
+
+impl AsyncRead for BackendTls {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match Pin::new(&mut self.0).poll_read(cx, buf) {
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            other => other,
+        }
+    }
+}
+
+impl AsyncWrite for BackendTls {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
 }
 
 fn config(protocol: &str) -> Result<Arc<ClientConfig>, Error> {

@@ -71,8 +71,16 @@ async fn respond(
     if route.config.route.forward_auths().next().is_some() {
         request::forget_claimed_url(&mut head.headers, origin);
     }
-    let mut request =
-        RoutedRequest { head, host, origin, settings, body_max: u64::MAX, accepts_gzip: false, cookies: Vec::new() };
+    let mut request = RoutedRequest {
+        head,
+        host,
+        origin,
+        settings,
+        body_max: u64::MAX,
+        accepts_gzip: false,
+        pattern_steps: 0,
+        cookies: Vec::new(),
+    };
     if !origin.is_https && matches!(route.config.route.scheme, RouteScheme::Https | RouteScheme::Passthrough) {
         return Ok(request.redirect_to_https(true));
     }

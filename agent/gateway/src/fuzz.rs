@@ -83,6 +83,7 @@ async fn forwarded(table: &RouteTable, head: &mut Parts, is_trusted: bool) -> Op
         settings: &table.config.settings,
         body_max: 0,
         accepts_gzip: false,
+        pattern_steps: 0,
         cookies: Vec::new(),
     };
     for step in &route.steps {

@@ -24,7 +24,7 @@ pub const STREAMS_MAX: u32 = 128;
 /// The states of the patterns that choose a host's routes, times the bytes that they read. It keeps one request from
 /// holding up a thread for seconds, and admits 30 ordinary patterns on 8 KiB.
 pub const ROUTING_STEPS_MAX: usize = 32 << 20;
-/// The same for each middleware with a pattern.
+/// The same for the patterns of all of a route's middlewares together.
 pub const REWRITE_STEPS_MAX: usize = 8 << 20;
 /// For the TLS handshake, and again for the first request's headers.
 pub const HEAD_WITHIN: Duration = Duration::from_secs(10);

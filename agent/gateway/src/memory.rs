@@ -5,9 +5,11 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
+use std::fs::File;
 use std::net::IpAddr;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use tokio::task::AbortHandle;
 
@@ -129,7 +131,11 @@ fn heaviest(connections: &HashMap<u64, Arc<Load>>, mut excess: u64) -> Vec<u64> 
 }
 
 fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    // It stays open, so that it takes one system call, and works when a flood has used up the file descriptors.
+    static STATUS: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/status").ok());
+    let mut bytes = [0; 16 << 10];
+    let length = STATUS.as_ref()?.read_at(&mut bytes, 0).ok()?;
+    let status = String::from_utf8_lossy(&bytes[..length]);
     let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.trim().strip_suffix(" kB")?;
     Some(kib.parse::<u64>().ok()? << 10)
 }

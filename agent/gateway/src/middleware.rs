@@ -21,7 +21,7 @@ use crate::forward::{self, Forwarding};
 use crate::headers::{header_value, is_alias, remove_where};
 use crate::own_response::{EarlyResponse, redirect, too_many_requests};
 use crate::rate_limit::RateLimiter;
-use crate::request::{Origin, lenient_path, target};
+use crate::request::{Origin, lenient_path, origin_form, target};
 use crate::request_body::RequestBody;
 use crate::rewrite::Pattern;
 use crate::upstream::{Protocol, Upstream};
@@ -55,6 +55,8 @@ pub struct RoutedRequest<'a> {
     pub settings: &'a GatewaySettings,
     pub body_max: u64,
     pub accepts_gzip: bool,
+    /// What the patterns of its middlewares have cost so far.
+    pub pattern_steps: usize,
     /// The `Set-Cookie` headers that forward auth has for the client.
     pub cookies: Vec<HeaderValue>,
 }
@@ -133,7 +135,7 @@ impl Step {
             }
             Step::Redirect { pattern, replacement, permanent } => {
                 let url = request.url();
-                return match pattern.replace_all(&url, replacement) {
+                return match pattern.replace_all(&url, replacement, &mut request.pattern_steps) {
                     Ok(location) => Some(redirect(location.filter(|location| *location != url)?, *permanent)),
                     Err(page) => Some(page.into()),
                 };
@@ -195,7 +197,7 @@ impl RoutedRequest<'_> {
 
     /// As in Traefik, the service is told of the earlier path, unless that only got a prefix.
     fn rewrite_path(&mut self, pattern: &Pattern, replacement: &str) -> EarlyResponse {
-        let path = match pattern.replace_all(self.head.uri.path(), replacement) {
+        let path = match pattern.replace_all(self.head.uri.path(), replacement, &mut self.pattern_steps) {
             Ok(path) => path?,
             Err(page) => return Some(page.into()),
         };
@@ -231,12 +233,12 @@ impl RoutedRequest<'_> {
 impl AuthService {
     async fn ask(&self, head: &mut Parts, cookies: &mut Vec<HeaderValue>) -> Result<EarlyResponse, ErrorPage> {
         let (Some(upstream), Some(authority), Some(path)) =
-            (&self.upstream, self.url.authority(), self.url.path_and_query())
+            (&self.upstream, self.url.authority(), origin_form(&self.url))
         else {
             return Err(ErrorPage::REFUSED);
         };
         let mut question = head.clone();
-        (question.method, question.uri) = (Method::GET, path.clone().into());
+        (question.method, question.uri) = (Method::GET, path);
         remove_where(&mut question.headers, |name| [CONNECTION, CONTENT_LENGTH, UPGRADE].iter().any(|n| n == name));
         for (name, value) in [
             ("host", authority.as_str()),

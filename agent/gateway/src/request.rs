@@ -74,13 +74,7 @@ fn settle_host(head: &mut Parts) -> Option<String> {
     }
     if let Some(authority) = head.uri.authority() {
         head.headers.insert(HOST, authority.as_str().parse().ok()?);
-        let target = head.uri.path_and_query()?;
-        // The target of `http://a.test?x` lacks its slash.
-        head.uri = if target.as_str().starts_with('?') {
-            format!("/{}", target.as_str()).parse().ok()?
-        } else {
-            target.clone().into()
-        };
+        head.uri = origin_form(&head.uri)?;
     }
     let (host, port) = split_port(head.headers.get(HOST)?.to_str().ok()?);
     let host = host.strip_suffix('.').unwrap_or(host);
@@ -208,4 +202,15 @@ pub fn forget_claimed_url(headers: &mut HeaderMap, origin: Origin) {
 /// Path and query.
 pub fn target(head: &Parts) -> &str {
     head.uri.path_and_query().map_or("/", |target| target.as_str())
+}
+
+/// The path and query of a URL.
+pub fn origin_form(url: &Uri) -> Option<Uri> {
+    let target = url.path_and_query()?;
+    // That of `http://a.test?x` lacks its slash.
+    if target.as_str().starts_with('?') {
+        format!("/{}", target.as_str()).parse().ok()
+    } else {
+        Some(target.clone().into())
+    }
 }

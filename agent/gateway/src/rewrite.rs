@@ -20,15 +20,15 @@ impl Pattern {
         regex(text).map(|regex| Pattern { states: states_of(&regex), regex })
     }
 
-    /// `None` if nothing matches.
-    pub fn replace_all(&self, text: &str, replacement: &str) -> Result<Option<String>, ErrorPage> {
-        let (mut replaced, mut end, mut steps) = (String::new(), None, 0);
+    /// `None` if nothing matches. `steps` counts the work for one request, over all its patterns.
+    pub fn replace_all(&self, text: &str, replacement: &str, steps: &mut usize) -> Result<Option<String>, ErrorPage> {
+        let (mut replaced, mut end) = (String::new(), None);
         let references = replacement.bytes().filter(|byte| *byte == b'$').count();
         let mut matches = self.regex.captures_iter(text);
         loop {
             // Each search may read all that is left of the text.
-            steps += self.states * (text.len() - end.unwrap_or(0));
-            if steps > REWRITE_STEPS_MAX {
+            *steps += self.states * (text.len() - end.unwrap_or(0));
+            if *steps > REWRITE_STEPS_MAX {
                 return Err(ErrorPage::LONG_PATH);
             }
             let Some(groups) = matches.next() else { break };
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     fn replace_all(pattern: &str, text: &str, replacement: &str) -> Result<Option<String>, ErrorPage> {
-        Pattern::new(pattern).unwrap().replace_all(text, replacement)
+        Pattern::new(pattern).unwrap().replace_all(text, replacement, &mut 0)
     }
 
     #[test]
@@ -66,5 +66,8 @@ mod tests {
         assert_eq!(replace_all("", &long, &long), Err(ErrorPage::LONG_PATH));
         assert_eq!(replace_all(".*", &long, &"$0".repeat(10_000)), Err(ErrorPage::LONG_PATH));
         assert_eq!(replace_all(".*b|a", &long, ""), Err(ErrorPage::LONG_PATH), "each match reads to the end");
+        let (costly, mut steps) = (Pattern::new("^b{100}").unwrap(), 0);
+        let passed = (0..32).take_while(|_| costly.replace_all(&long, "", &mut steps).is_ok()).count();
+        assert!((1..32).contains(&passed), "the limit is on the sum");
     }
 }

@@ -172,7 +172,11 @@ impl RouteTable {
     /// A host is compared only with the routes that name it, and with the wider ones of their project.
     fn index(&mut self) {
         let mut ranked = Vec::from_iter(self.routes.values());
-        ranked.sort_by_key(|r| Reverse((r.config.route.priority, r.config.route.refused.is_some(), r.steps.len())));
+        // In a tie, the route that lets fewer requests pass wins.
+        ranked.sort_by_key(|served| {
+            let route = &served.config.route;
+            Reverse((route.priority, route.refused.is_some(), route.may_restrict_access(), served.steps.len()))
+        });
         // Places in `ranked`.
         let (mut naming, mut wide) = (HashMap::<&str, Vec<usize>>::new(), HashMap::<&str, Vec<usize>>::new());
         for (place, route) in ranked.iter().enumerate() {

@@ -12,7 +12,7 @@ use proto_model::route::{Middleware, check_named, middleware_name};
 use crate::context::Context;
 use crate::lower::proxy_labels::chain::{self, Meant};
 use crate::lower::proxy_labels::options::{Label, Options, Refusal};
-use crate::problem::Problem;
+use crate::problem::{Notice, Problem};
 use crate::tree::{Entry, Fault, Mark, Node, Value};
 use crate::{Input, LoadOptions, Sources, assemble, encoding, parse, toml};
 
@@ -24,9 +24,11 @@ pub struct MiddlewareFiles {
     pub middlewares: BTreeMap<String, Result<Vec<Middleware>, Problem>>,
     /// What else the files configure, such as `http.routers`.
     pub other_sections: Vec<String>,
+    /// About Compose files, such as that a variable is not set.
+    pub notices: Vec<Notice>,
 }
 
-/// Reads the inputs of `options`, each by itself. A chain may name the middlewares of all of them.
+/// Reads the inputs of `options`, each by itself. A chain may name the middlewares of all of them, and of the cluster.
 pub fn middleware_files(options: &LoadOptions, sources: &dyn Sources) -> Result<MiddlewareFiles, Vec<Problem>> {
     let mut found = Found::default();
     for input in &options.inputs {
@@ -41,19 +43,29 @@ pub fn middleware_files(options: &LoadOptions, sources: &dyn Sources) -> Result<
             options.refuse(Refusal { at: label.at, why: format!("{other} defines `{name:.100}`, too") });
         } else if label.value.contains("{{") || rest.contains("{{") {
             options.refuse(label.refusal("templates are not expanded; write the value itself"));
+        } else if rest.eq_ignore_ascii_case("chain.middlewares")
+            && label.value.split(',').any(|name| name.trim().is_empty())
+        {
+            options.refuse(label.refusal("a member of the chain is empty; if it is a variable, set that"));
         }
     }
-    let find = |reference: &str, by: &Label| {
+    let by_name = |reference: &str, _: &Label| Ok(Meant::OfCluster(middleware_name(reference)));
+    let in_files = |reference: &str, _: &Label| {
         let name = middleware_name(reference);
-        let missing = || by.refusal(&format!("`{reference:.100}` is not defined here; name its file, too"));
-        definitions.get(name.as_str()).cloned().map(Meant::Defined).ok_or_else(missing)
+        Ok(definitions.get(name.as_str()).cloned().map_or(Meant::OfCluster(name), Meant::Defined))
     };
     let middlewares = definitions.iter().map(|(name, options)| {
-        let steps = chain::of_definition(options.clone(), &find)
+        // A chain is refused if one of its members here is, but it holds only their names.
+        let steps = chain::of_definition(options.clone(), &in_files)
+            .and_then(|_| chain::of_definition(options.clone(), &by_name))
             .and_then(|steps| check_named(name, &steps).map(|()| steps).map_err(|why| options.first.refusal(&why)));
         ((*name).to_owned(), steps.map_err(|Refusal { at, why }| found.problem(Fault::new(at, why, ""))))
     });
-    Ok(MiddlewareFiles { middlewares: middlewares.collect(), other_sections: found.other_sections.clone() })
+    Ok(MiddlewareFiles {
+        middlewares: middlewares.collect(),
+        other_sections: found.other_sections,
+        notices: found.notices,
+    })
 }
 
 #[derive(Default)]
@@ -65,6 +77,7 @@ struct Found {
     /// Each with its middleware's name, and the rest of its key.
     labels: Vec<(String, String, Label)>,
     other_sections: Vec<String>,
+    notices: Vec<Notice>,
 }
 
 impl Found {
@@ -152,7 +165,8 @@ impl Found {
         let mut cx = Context::new(sources);
         let (assembled, first) = (assemble::assemble(&options, &mut cx), self.files.len() as u16);
         self.files.extend(cx.names().iter().map(ToString::to_string));
-        let (problems, _) = cx.finish();
+        let (problems, notices) = cx.finish();
+        self.notices.extend(notices);
         let Some(assembled) = assembled.filter(|_| problems.is_empty()) else { return Err(problems) };
         for service in assembled.root.get("services").map(|section| entries(&section.value)).unwrap_or_default() {
             let lists = [Some(&service.value), service.value.get("deploy").map(|deploy| &deploy.value)]

@@ -90,6 +90,8 @@ SETTINGS
   acme-eab-key       @FILE with its HMAC key (@- for standard input), or off
   http-port          a port, or off
   https-port         a port, or off
+  http-entrypoints   further entrypoints in labels that mean HTTP, or off
+  https-entrypoints  those that mean HTTPS, or off
   health-port        the port of each node's health URL, or off
   local-dns          on, off: a project resolves its hosts to its own node
   local-dns-hosts    hosts that all projects resolve that way, or off

@@ -33,8 +33,8 @@ async fn import(session: &mut Session, args: &MiddlewareImportArgs) -> Result<()
     let options = manifest_loader::options(session, &ManifestArgs { file: args.files.clone(), ..Default::default() })?;
     let unreadable = |problems| Failure::refused("nothing was imported").with_problems(problems);
     let mut read = compose::middleware_files(&options, &Disk).map_err(unreadable)?;
+    session.terminal.notes(&read.notices);
     let others = std::mem::take(&mut read.other_sections);
-    let chains = chains_left_out(&read, &args.only);
     let middlewares = chosen(read, &args.only)?;
     let names = Vec::from_iter(middlewares.keys().cloned());
     let client = session.client().await?;
@@ -43,22 +43,8 @@ async fn import(session: &mut Session, args: &MiddlewareImportArgs) -> Result<()
     session.terminal.notes((!others.is_empty()).then_some(left_out));
     session.terminal.say(if has_changed { "imported" } else { "no change" });
     let mut all = client.gateway("", "").await?.middlewares;
-    let stale = all.iter().filter(|middleware| has_changed && args.replace && chains.contains(&middleware.name));
-    session
-        .terminal
-        .notes(stale.map(|chain| format!("the chain `{}` keeps its earlier steps; import it, too", chain.name)));
     all.retain(|middleware| names.binary_search(&middleware.name).is_ok());
     show(session, &all, DataOutput::default())
-}
-
-/// The middlewares of the files that `--only` leaves out, although they contain one that it names.
-fn chains_left_out(read: &MiddlewareFiles, only: &[String]) -> Vec<String> {
-    let only = Vec::from_iter(only.iter().map(|name| middleware_name(name)));
-    let understood = read.middlewares.iter().filter_map(|(name, steps)| Some((name, steps.as_ref().ok()?)));
-    let (members, others): (Vec<_>, Vec<_>) = understood.partition(|(name, _)| only.contains(name));
-    let is_chain =
-        |steps: &[_]| members.iter().any(|(_, part)| !part.is_empty() && steps.windows(part.len()).any(|w| w == *part));
-    others.into_iter().filter(|(_, steps)| is_chain(steps)).map(|(name, _)| name.clone()).collect()
 }
 
 /// All of those that are asked for, or none.

@@ -29,8 +29,9 @@ pub enum CertificateStep {
 /// covers it, and no earlier certificate of its own is in use.
 pub fn wanted(state: &State) -> BTreeSet<String> {
     let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
-    let served = routes(state).filter(|(_, route)| obstacles.https.is_none() && obstacles.to(route).is_none());
-    let all: BTreeSet<String> = served.flat_map(|(_, route)| route.certificate_names()).collect();
+    let on_ports = routes(state).map(|(_, route)| route.on_ports(&gateway.settings.entrypoints));
+    let served = on_ports.filter(|route| obstacles.https.is_none() && obstacles.to(route).is_none());
+    let all: BTreeSet<String> = served.flat_map(|route| route.certificate_names()).collect();
     let is_issued = |name: &String| gateway.certificates.get(name).is_some_and(|own| own.directory.is_some());
     let is_covered = |name: &String| {
         let wildcard = wildcard_of(name).filter(|wildcard| wildcard != name && all.contains(wildcard));

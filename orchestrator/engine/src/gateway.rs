@@ -2,7 +2,9 @@
 
 use proto_model::gateway::{CertificateSource, GatewayTable, ServiceRoute};
 use proto_model::id::ServiceKey;
-use proto_model::route::{AcmeSettings, ForwardAuth, GatewaySettings, LocalDns, Route, RouteScheme, is_label_proxy};
+use proto_model::route::{
+    AcmeSettings, Entrypoints, ForwardAuth, GatewaySettings, LocalDns, Route, RouteScheme, is_label_proxy,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -19,7 +21,8 @@ pub fn table(state: &State) -> GatewayTable {
     if ours.iter().all(|(_, route)| obstacles.to(route).is_some()) {
         return GatewayTable { health_port, ..GatewayTable::default() };
     }
-    let needs_tls = ours.iter().any(|(_, route)| route.scheme != RouteScheme::Http);
+    let needs_tls =
+        ours.iter().any(|(_, route)| route.on_ports(&gateway.settings.entrypoints).scheme != RouteScheme::Http);
     let managed = gateway
         .certificates
         .iter()
@@ -41,6 +44,7 @@ pub fn table(state: &State) -> GatewayTable {
             health_port: None,
             acme: AcmeSettings::default(),
             local_dns: LocalDns::default(),
+            entrypoints: Entrypoints::default(),
             ..gateway.settings.clone()
         },
         health_port,
@@ -102,7 +106,7 @@ pub fn is_ambiguous(candidates: &[&ServiceKey]) -> bool {
 fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute {
     let resolved = state.gateway().resolve(route).into_owned();
     let service_of = |auth: &ForwardAuth| {
-        let service = state.gateway().auth_service(route, &auth.url).or_else(|| auth_service(state, key, auth));
+        let service = state.gateway().auth_service(&auth.url).or_else(|| auth_service(state, key, auth));
         Some((auth.url.clone(), service?.clone()))
     };
     ServiceRoute {

@@ -67,7 +67,7 @@ pub(crate) fn weight<'a>(gateway: &GatewayState, routes: impl Iterator<Item = &'
     let mut sum = 0;
     for route in routes {
         let written = proto_model::gateway::weight(route);
-        sum += match gateway.resolve(route) {
+        sum += match gateway.with_middlewares(route) {
             Cow::Borrowed(_) => written,
             Cow::Owned(resolved) => written.max(proto_model::gateway::weight(&resolved)),
         };
@@ -78,11 +78,13 @@ pub(crate) fn weight<'a>(gateway: &GatewayState, routes: impl Iterator<Item = &'
     sum
 }
 
-/// The services whose routes refer to each named middleware.
+/// The services whose routes refer to each named middleware, directly or through a chain.
 pub fn users_of(state: &State) -> BTreeMap<&str, BTreeSet<&ServiceKey>> {
     let mut users = BTreeMap::<_, BTreeSet<_>>::new();
     for (key, route) in routes(state) {
-        route.named_middlewares().for_each(|name| _ = users.entry(name).or_default().insert(key));
+        for name in state.gateway().expand(&route.middlewares).names {
+            users.entry(name.as_str()).or_default().insert(key);
+        }
     }
     users
 }

@@ -82,7 +82,8 @@ impl Api {
             let cause = format!("the certificate in secret `{}` {flaw}", own.name);
             verdict = RouteVerdict { state: "degraded", cause, next: "replace its file and apply".to_owned() };
         }
-        let managed = all.managed_names(route).into_iter().map(|name| {
+        let resolved = state.gateway().resolve(route);
+        let managed = all.managed_names(&resolved).into_iter().map(|name| {
             let current = certificate(state, &name);
             let issuer = current.map_or("none", |c| if c.directory.is_some() { "acme" } else { "local" }).to_owned();
             v1::CertificateStatus { name, issuer, expires_at_unix_ms: current.map_or(0, |c| c.expires_at.0) }
@@ -92,8 +93,8 @@ impl Api {
             service: Some(key.into()),
             port: port(state, key, route).into(),
             rule: route.rule.clone(),
-            urls: urls(&state.gateway().settings, route, rule),
-            middlewares: kinds(&state.gateway().resolve(route).middlewares),
+            urls: urls(&state.gateway().settings, &resolved, rule),
+            middlewares: kinds(&resolved.middlewares),
             state: verdict.state.to_owned(),
             cause: verdict.cause,
             next: verdict.next,
@@ -103,18 +104,23 @@ impl Api {
     }
 }
 
-fn kinds(steps: &[Middleware]) -> Vec<String> {
-    steps.iter().map(|step| step.kind().to_owned()).collect()
+fn kinds<'a>(steps: impl IntoIterator<Item = &'a Middleware>) -> Vec<String> {
+    steps.into_iter().map(|step| step.kind().to_owned()).collect()
 }
 
 fn named_middlewares(state: &State, project: &str) -> Vec<v1::NamedMiddleware> {
     let (users, is_asked) =
         (users_of(state), |key: &&&ServiceKey| project.is_empty() || key.project.as_str() == project);
-    let all = state.gateway().middlewares.iter().map(|(name, middleware)| v1::NamedMiddleware {
-        name: name.clone(),
-        steps: kinds(&middleware.steps),
-        auth_services: middleware.auth_services.values().map(Into::into).collect(),
-        used_by: users.get(name.as_str()).into_iter().flatten().filter(is_asked).map(|key| (*key).into()).collect(),
+    let all = state.gateway().middlewares.iter().map(|(name, middleware)| {
+        let expanded = state.gateway().expand(&middleware.steps);
+        let members = expanded.names.iter().filter_map(|name| state.gateway().middlewares.get(*name));
+        let logins = members.chain([middleware]).flat_map(|one| one.auth_services.values());
+        v1::NamedMiddleware {
+            name: name.clone(),
+            steps: kinds(expanded.steps.iter().map(|(step, _)| *step)),
+            auth_services: logins.map(Into::into).collect(),
+            used_by: users.get(name.as_str()).into_iter().flatten().filter(is_asked).map(|key| (*key).into()).collect(),
+        }
     });
     all.collect()
 }

@@ -17,6 +17,8 @@ pub(crate) fn encoded_bytes(route: &Route) -> usize {
         + text(&route.name)
         + text(&route.rule)
         + texts(&route.domains)
+        + texts(&route.entrypoints)
+        + route.entrypoints.len()
         + scheme
         + number(route.priority.cast_unsigned())
         + number(route.port)

@@ -29,29 +29,14 @@ pub struct Footprint {
 
 impl Footprint {
     pub fn of(rule: &Rule, middlewares: &[Middleware]) -> Result<Footprint, String> {
-        let (mut pattern_bytes, mut headers, mut header_bytes) = (0, 0, 0);
-        for middleware in middlewares {
-            match middleware {
-                Middleware::Redirect(Redirect { pattern, .. })
-                | Middleware::RewritePath(RewritePath { pattern, .. }) => {
-                    pattern_bytes += regex(pattern).map_or(0, |pattern| bytes_of(&pattern));
-                }
-                Middleware::Headers(changes) => {
-                    for (name, value) in changes.request.iter().chain(&changes.response) {
-                        (headers, header_bytes) = (headers + 1, header_bytes + name.len() + value.len());
-                    }
-                }
-                Middleware::Cors(cors) => {
-                    let lists = [&cors.methods, &cors.headers, &cors.expose_headers];
-                    header_bytes += lists.into_iter().flatten().map(|item| item.len() + 2).sum::<usize>();
-                }
-                Middleware::ForwardAuth(auth) => headers += auth.copy_headers.len() + auth.copy_cookies.len(),
-                _ => {}
+        check_headers(middlewares)?;
+        let patterns = middlewares.iter().filter_map(|middleware| match middleware {
+            Middleware::Redirect(Redirect { pattern, .. }) | Middleware::RewritePath(RewritePath { pattern, .. }) => {
+                regex(pattern).ok()
             }
-        }
-        if headers > HEADERS_MAX || header_bytes > HEADERS_MAX_BYTES {
-            return Err(format!("a route can set at most {HEADERS_MAX} headers, of {} KiB", HEADERS_MAX_BYTES >> 10));
-        }
+            _ => None,
+        });
+        let pattern_bytes: usize = patterns.map(|pattern| bytes_of(&pattern)).sum();
         let claims = rule.claims();
         Ok(Footprint {
             pattern_bytes: pattern_bytes
@@ -75,6 +60,29 @@ impl Footprint {
     pub fn bytes(self) -> usize {
         self.pattern_bytes + self.hosts * (HOST_BYTES + self.wide_routes * size_of::<usize>())
     }
+}
+
+pub(crate) fn check_headers<'a>(middlewares: impl IntoIterator<Item = &'a Middleware>) -> Result<(), String> {
+    let (mut headers, mut header_bytes) = (0, 0);
+    for middleware in middlewares {
+        match middleware {
+            Middleware::Headers(changes) => {
+                for (name, value) in changes.request.iter().chain(&changes.response) {
+                    (headers, header_bytes) = (headers + 1, header_bytes + name.len() + value.len());
+                }
+            }
+            Middleware::Cors(cors) => {
+                let lists = [&cors.methods, &cors.headers, &cors.expose_headers];
+                header_bytes += lists.into_iter().flatten().map(|item| item.len() + 2).sum::<usize>();
+            }
+            Middleware::ForwardAuth(auth) => headers += auth.copy_headers.len() + auth.copy_cookies.len(),
+            _ => {}
+        }
+    }
+    if headers > HEADERS_MAX || header_bytes > HEADERS_MAX_BYTES {
+        return Err(format!("a route can set at most {HEADERS_MAX} headers, of {} KiB", HEADERS_MAX_BYTES >> 10));
+    }
+    Ok(())
 }
 
 /// An upper bound for the states of a pattern. Matching visits each at most once for each byte of the text.

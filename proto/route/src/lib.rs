@@ -2,6 +2,7 @@
 //!
 //! A package of its own, so that the proxy builds without gRPC. Does no I/O.
 
+mod entrypoints;
 mod footprint;
 mod middleware;
 mod named;
@@ -13,6 +14,7 @@ use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
+pub use entrypoints::*;
 pub use footprint::*;
 pub use middleware::*;
 pub use named::*;
@@ -35,6 +37,10 @@ pub struct Route {
     /// Of the routes that match, the highest wins.
     pub priority: i64,
     pub scheme: RouteScheme,
+    /// Traefik's entrypoints, if the cluster's settings must say what they mean. They narrow the scheme `Both`. Since
+    /// State version 11.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub entrypoints: Vec<String>,
     /// The container's port; 0 for a route that only redirects or is refused.
     pub port: u16,
     /// Use the lowest TCP port that the image exposes, if `port` is 0 or higher than that.
@@ -111,6 +117,7 @@ impl Route {
         let rule: Rule = self.rule.parse()?;
         self.middlewares.iter().try_for_each(Middleware::check)?;
         self.domains.iter().try_for_each(|name| rule::host_name(name).map(drop))?;
+        check_entrypoints(&self.entrypoints)?;
         let passes_through = self.scheme == RouteScheme::Passthrough;
         let reads_http = self.middlewares.iter().any(|m| !matches!(m, Middleware::Allow(_))) || rule.reads_http();
         let redirects = self.middlewares.iter().any(Middleware::may_redirect);
@@ -150,7 +157,16 @@ impl Route {
     /// Whether it has a setting that the servers of version 0.2.0 cannot read.
     pub fn needs_state_11(&self) -> bool {
         let limits_hsts = |m: &Middleware| matches!(m, Middleware::Headers(changes) if changes.hsts_https_only);
-        self.needs_new_agents() || self.named_middlewares().next().is_some() || self.middlewares.iter().any(limits_hsts)
+        self.needs_new_agents() || self.refers_to_cluster() || self.middlewares.iter().any(limits_hsts)
+    }
+
+    /// Whether it uses a name that an admin must define.
+    fn refers_to_cluster(&self) -> bool {
+        self.named_middlewares().next().is_some() || !self.entrypoints.is_empty()
+    }
+
+    pub fn may_restrict_access(&self) -> bool {
+        self.middlewares.iter().any(Middleware::may_restrict_access)
     }
 
     /// Makes a route from labels what version 0.2.0 made of them, so that the rest of its file can be applied while the
@@ -161,8 +177,9 @@ impl Route {
                 changes.hsts_https_only = false;
             }
         }
-        if self.from_labels && self.named_middlewares().next().is_some() {
-            *self = self.refusing("named middlewares need newer servers; upgrade them, and apply again".to_owned());
+        if self.from_labels && self.needs_state_11() {
+            let why = "its labels need newer servers; upgrade them, and apply again";
+            *self = self.refusing(why.to_owned());
         }
     }
 

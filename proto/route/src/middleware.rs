@@ -206,6 +206,10 @@ impl ForwardAuth {
         Some(self.uri().ok()?.host()?.to_ascii_lowercase())
     }
 
+    pub fn port(&self) -> Option<u16> {
+        Some(self.uri().ok()?.port_u16().unwrap_or(80))
+    }
+
     pub fn uri(&self) -> Result<Uri, String> {
         let is_service = |uri: &Uri| {
             let port = uri.port_u16().map(|port| format!(":{port}")).unwrap_or_default();

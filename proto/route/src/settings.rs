@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
 
+use crate::entrypoints::{Entrypoints, entrypoint_names};
 use crate::rule::{host_name, is_one_host};
 use crate::values::{address_ranges, comma_list};
 
@@ -17,7 +18,8 @@ const MEMORY_MIN_MIB: u32 = 32;
 /// The settings that travel in a form that the agents of version 0.2.0 refuse.
 pub const NODE_SETTINGS_SINCE_STATE_11: [&str; 2] = ["trusted-headers", "memory"];
 /// The settings of the same age that only servers read.
-pub const SERVER_SETTINGS_SINCE_STATE_11: [&str; 4] = ["local-dns", "local-dns-hosts", "acme-eab-kid", EAB_KEY];
+pub const SERVER_SETTINGS_SINCE_STATE_11: [&str; 6] =
+    ["http-entrypoints", "https-entrypoints", "local-dns", "local-dns-hosts", "acme-eab-kid", EAB_KEY];
 /// The only setting that is a secret. The API seals it, and the log holds its digest.
 pub const EAB_KEY: &str = "acme-eab-key";
 /// What is shown in place of that secret.
@@ -55,6 +57,9 @@ pub struct GatewaySettings {
     /// Since State version 11.
     #[serde(skip_serializing_if = "LocalDns::is_default")]
     pub local_dns: LocalDns,
+    /// Since State version 11.
+    #[serde(skip_serializing_if = "Entrypoints::is_empty")]
+    pub entrypoints: Entrypoints,
 }
 
 /// Which hosts of routes resolve, in containers, to the gateway of their own node.
@@ -130,6 +135,7 @@ impl Default for GatewaySettings {
             proxy_protocol: false,
             acme: AcmeSettings::default(),
             local_dns: LocalDns::default(),
+            entrypoints: Entrypoints::default(),
         }
     }
 }
@@ -137,14 +143,17 @@ impl Default for GatewaySettings {
 impl GatewaySettings {
     /// Every setting by its name, in the form that `with` reads, apart from the secret one.
     pub fn entries(&self) -> BTreeMap<String, String> {
+        let list = |items: &[String]| Some(items.join(",")).filter(|list| !list.is_empty());
         let entries = [
             ("http-port", self.http_port.map(|port| port.to_string())),
             ("https-port", self.https_port.map(|port| port.to_string())),
             ("health-port", self.health_port.map(|port| port.to_string())),
+            ("http-entrypoints", list(&self.entrypoints.http)),
+            ("https-entrypoints", list(&self.entrypoints.https)),
             ("labels", word(LABELS, self.labels)),
             ("access-log", word(LOGS, self.access_log)),
-            ("trusted-proxies", Some(self.trusted_proxies.join(",")).filter(|list| !list.is_empty())),
-            ("trusted-headers", Some(self.trusted_headers.join(",")).filter(|list| !list.is_empty())),
+            ("trusted-proxies", list(&self.trusted_proxies)),
+            ("trusted-headers", list(&self.trusted_headers)),
             ("memory", Some(format!("{}m", self.memory_bytes() >> 20))),
             ("proxy-protocol", word(SWITCH, self.proxy_protocol)),
             ("acme", self.acme.directory.clone()),
@@ -154,7 +163,7 @@ impl GatewaySettings {
             ("acme-eab-kid", self.acme.eab_kid.clone()),
             (EAB_KEY, self.acme.eab_key.as_ref().map(|_| HIDDEN.to_owned())),
             ("local-dns", word(SWITCH, !self.local_dns.is_off)),
-            ("local-dns-hosts", Some(self.local_dns.hosts.join(",")).filter(|list| !list.is_empty())),
+            ("local-dns-hosts", list(&self.local_dns.hosts)),
         ];
         entries.map(|(name, value)| (name.to_owned(), value.unwrap_or_else(|| "off".to_owned()))).into()
     }
@@ -175,6 +184,9 @@ impl GatewaySettings {
         if self.acme.eab_kid.is_some() != self.acme.eab_key.is_some() {
             return Err("set `acme-eab-kid` and `acme-eab-key` together, or both to off".to_owned());
         }
+        if let Some(name) = self.entrypoints.ambiguous() {
+            return Err(format!("the entrypoint `{name}` would mean both HTTP and HTTPS"));
+        }
         Ok(self)
     }
 
@@ -190,6 +202,8 @@ impl GatewaySettings {
             ("http-port", _) => self.http_port = port()?,
             ("https-port", _) => self.https_port = port()?,
             ("health-port", _) => self.health_port = port()?,
+            ("http-entrypoints", _) => self.entrypoints.http = entrypoint_names(given.unwrap_or_default())?,
+            ("https-entrypoints", _) => self.entrypoints.https = entrypoint_names(given.unwrap_or_default())?,
             ("labels", _) => self.labels = choice(LABELS, value)?,
             ("access-log", _) => self.access_log = choice(LOGS, value)?,
             ("proxy-protocol", _) => self.proxy_protocol = choice(SWITCH, value)?,
@@ -233,7 +247,11 @@ impl GatewaySettings {
             ("local-dns", _) => self.local_dns.is_off = !choice(SWITCH, value)?,
             ("local-dns-hosts", _) => {
                 let hosts = given.map(comma_list).unwrap_or_default();
-                self.local_dns.hosts = hosts.iter().map(|host| host_name(host)).collect::<Result<_, _>>()?;
+                self.local_dns.hosts = hosts
+                    .iter()
+                    .map(|host| host_name(host).ok())
+                    .collect::<Option<_>>()
+                    .ok_or("write host names such as shop.example.com, or off")?;
                 if !self.local_dns.hosts.iter().all(|host| is_one_host(host)) {
                     return Err("name each host: any project could claim a free name below a wildcard".to_owned());
                 } else if self.local_dns.hosts.iter().any(|host| host.rsplit('.').next() == Some("localhost")) {

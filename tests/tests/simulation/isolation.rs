@@ -16,7 +16,7 @@ use proto::id::{ClusterId, NodeId, ServerId, ServiceKey};
 use proto::needs::Permission;
 use proto::revision::{Time, Wall};
 use proto::route::rule::Rule;
-use proto::route::{HeaderChanges, Middleware, wildcard_of};
+use proto::route::{ForwardAuth, HeaderChanges, Middleware, wildcard_of};
 
 /// It comes first in the alphabet.
 const TENANT: &str = "aaa";
@@ -60,6 +60,12 @@ fn say(state: &mut State, by: Option<&str>, command: Command) -> Outcome {
     let project = by.map(|project| project.parse().expect("a name"));
     let by = Some(Asker { who: "operator/dan".to_owned(), from: String::new(), project });
     apply(state, &Stamped { at: Time(0), wall: Wall(0), request: None, by, command })
+}
+
+fn plan(state: &mut State, change: Change) -> Outcome {
+    let changes = vec![Planned { change, requires: Vec::new(), reason: Reason::NewTaskFailed }];
+    let plan = Plan { base: state.revision(), changes, unplaced: Vec::new() };
+    say(state, None, Command::ApplyPlan { plan })
 }
 
 fn put(project: &str, manifest: &str, prune: bool) -> Command {
@@ -204,11 +210,6 @@ fn an_automatic_rollback_cannot_either_unless_the_release_was_an_admins() {
     for (by, expected) in [(Some(TENANT), "aaa/x rollout-paused"), (None, "aaa/x rolling-back")] {
         let mut state = cluster();
         let service = ServiceKey { project: TENANT.parse().expect("a name"), service: "x".parse().expect("a name") };
-        let plan = |state: &mut State, change| {
-            let changes = vec![Planned { change, requires: Vec::new(), reason: Reason::NewTaskFailed }];
-            let plan = Plan { base: state.revision(), changes, unplaced: Vec::new() };
-            say(state, None, Command::ApplyPlan { plan })
-        };
         // An update that has finished is one to go back to.
         for image in ["image: old", "image: a"] {
             say(
@@ -308,4 +309,38 @@ fn named_middlewares_count_towards_the_size_of_the_routes() {
     assert!(format!("{:?}", say(&mut state, Some(TENANT), using(60))).contains("larger than 1 MiB"));
     assert!(format!("{:?}", say(&mut state, Some(TENANT), using(30))).starts_with("Project"));
     assert!(define(&mut state, 40_000).contains("larger than 1 MiB"));
+}
+
+#[test]
+fn an_automatic_rollback_cannot_make_the_name_of_a_login_ambiguous() {
+    let mut state = cluster();
+    let service = ServiceKey { project: TENANT.parse().expect("a name"), service: "sso".parse().expect("a name") };
+    for image in ["image: old", "image: a"] {
+        say(&mut state, Some(TENANT), of_tenant("sso", &[image, "networks: [sso]", "scale: 0"], true));
+    }
+    plan(&mut state, Change::FinishRollout { service: service.clone() });
+    say(&mut state, Some(TENANT), of_tenant("sso", &["image: b"], true));
+    let route = "x-wherry: {http: {host: wiki.test, port: 1, forward_auth: {url: 'http://sso/'}}}";
+    for (project, name, keys) in [("idp", "sso", ""), ("wiki", "web", route)] {
+        let manifest = format!("{{services: {{{name}: {{image: a, networks: [sso], {keys}}}}}, {SHARED}}}");
+        say(&mut state, None, put(project, &manifest, false));
+    }
+    plan(&mut state, Change::RollBack { service });
+    assert!(state.events().any(|event| event.kind == "rollout-paused" && event.message.contains("of `wiki/web`")));
+}
+
+#[test]
+fn a_restricted_deployers_service_becomes_a_named_login_only_by_its_full_name() {
+    let mut state = cluster();
+    say(&mut state, Some(TENANT), of_tenant("sso", &["hostname: sso.idp"], true));
+    let mut import = |host: &str| {
+        let auth = ForwardAuth { url: format!("http://{host}/"), copy_headers: Vec::new(), copy_cookies: Vec::new() };
+        let middlewares = [("staff".to_owned(), vec![Middleware::ForwardAuth(auth)])].into();
+        let change = GatewayChange::PutMiddlewares { middlewares, replace: true };
+        format!("{:?}", say(&mut state, None, Command::ChangeGateway { change }))
+    };
+    for host in ["sso", "sso.idp"] {
+        assert!(import(host).contains("if that is your login, write `sso.aaa`"), "{host}");
+    }
+    assert!(import("sso.aaa").starts_with("Done"));
 }

@@ -98,7 +98,14 @@ pub fn labels(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, S
             }
         }
     }
-    labels.extend(keys.take("labels").map(|f| cx.labels(&f)).unwrap_or_default());
+    if let Some(field) = keys.take("labels") {
+        labels.extend(cx.labels(&field));
+        if labels.contains_key("com.docker.compose.project") {
+            let text = "with the label `com.docker.compose.project`, `docker compose down -v` can remove this service's \
+                        containers and data; remove the label, and Wherry sets it to PROJECT.wherry";
+            cx.remark(field.at, text.to_owned());
+        }
+    }
     labels
 }
 

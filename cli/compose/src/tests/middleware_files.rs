@@ -51,7 +51,8 @@ services:
 ";
     let expected = read(&[("a.yaml", yaml)]).unwrap();
     let office = Middleware::Allow(vec!["10.0.0.0/8".to_owned(), "192.0.2.1".to_owned()]);
-    assert_eq!(expected["all"], Ok(vec![office, Middleware::COMPRESS]));
+    assert_eq!([&expected["office"], &expected["gzip"]], [&Ok(vec![office]), &Ok(vec![Middleware::COMPRESS])]);
+    assert_eq!(expected["all"], Ok(["office", "gzip"].map(|name| Middleware::Named(name.to_owned())).into()));
     assert!(expected.len() == 4 && expected.values().all(Result::is_ok), "{expected:?}");
     assert_eq!([read(&[("a.toml", toml)]), read(&[("compose.yaml", compose)])], [Ok(expected.clone()), Ok(expected)]);
 }
@@ -67,7 +68,7 @@ fn nothing_is_left_out_of_a_middleware_in_silence() {
         ("{basicAuth: {usersFile: /users}}", "copy its lines into `users`"),
         ("{basicAuth: {users: ['a:$$apr1$$H6uskkkW$$IgXLP6ewTrSuBkTrqE8wj/']}}", "with single `$`"),
         ("{chain: {middlewares: [m]}}", "contains itself"),
-        ("{chain: {middlewares: [other]}}", "`other` is not defined here"),
+        ("{chain: {middlewares: []}}", "member of the chain is empty"),
         ("{}", "does not support this"),
         ("", "does not support this"),
     ] {

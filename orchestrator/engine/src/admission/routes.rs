@@ -3,9 +3,7 @@
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::node::FEATURE_GATEWAY_BUDGET;
 use proto_model::route::rule::ANY_HOST;
-use proto_model::route::{
-    IMPORT_MIDDLEWARES, LabelRoutes, Middleware, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name,
-};
+use proto_model::route::{LabelRoutes, ROUTES_PER_SERVICE_MAX, Route, is_label_proxy, is_local_name};
 use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,7 +66,9 @@ fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProble
                 host => format!("host {host} belongs to `{owner}`"),
             };
             let hint = match route.from_labels {
-                true => "choose another host; if your own proxy reads the labels: `ctl gateway settings labels=off`",
+                true => {
+                    "choose another host; if your own proxy reads all labels, an admin can run `ctl gateway settings labels=off`"
+                }
                 false => "choose another host, or put both services into one project",
             };
             problems.push(problem(&field(service, route), &message, hint));
@@ -140,14 +140,15 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
     let lacking = routes_of(spec).filter(|(_, route)| route.refused.is_none() && now.to(route).is_none());
     let lacking = lacking.filter_map(|(service, route)| {
         let why = after.gateway().resolve(route).refused.clone()?;
-        Some(format!("route `{}` of `{service}` answers 503: {why}; an admin can run {IMPORT_MIDDLEWARES}", route.name))
+        let remedy = after.gateway().remedy(route);
+        Some(format!("route `{}` of `{service}` answers 503: {why}; an admin can run {remedy}", route.name))
     });
     routes(after).filter_map(notice).chain(outdated).chain(lacking).chain(opened_early(before, after, spec)).collect()
 }
 
 /// Routes change at once, but containers one by one. A release may drop a login because its new image has its own.
 fn opened_early(before: &State, after: &State, spec: &ProjectSpec) -> Option<String> {
-    let is_protected = |route: &Route| route.middlewares.iter().any(Middleware::may_restrict_access);
+    let is_protected = Route::may_restrict_access;
     after.services_of(&spec.name).filter(|_| after.version() >= ISOLATION).find_map(|now| {
         let was = before.service(&now.key).filter(|was| was.spec_hash != now.spec_hash)?;
         let had_protection = |route: &&Route| was.spec.routes.iter().any(|old| old.rule == route.rule && is_protected(old));

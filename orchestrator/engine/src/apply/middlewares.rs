@@ -1,13 +1,13 @@
 //! Defines and removes the cluster's named middlewares.
 
 use proto_model::id::{ProjectName, ServiceKey};
-use proto_model::route::{ForwardAuth, Middleware, check_named};
+use proto_model::route::{Middleware, check_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::done;
 use crate::gateway::services_named;
-use crate::model::gateway::NamedMiddleware;
+use crate::model::gateway::{GatewayState, NamedMiddleware};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::routes::{ROUTES_MAX_BYTES, routes, users_of, weight};
 use crate::state::State;
@@ -25,6 +25,11 @@ pub(super) fn put(state: &mut State, wanted: &BTreeMap<String, Vec<Middleware>>,
             Ok(defined) => _ = gateway.middlewares.insert(name.clone(), defined),
             Err(problem) => problems.push(problem),
         }
+    }
+    if problems.is_empty() {
+        problems.extend(broken_chain(&gateway).map(|(name, why)| {
+            problem(name, format!("in the chain `{name}`, {why}"), "import its members with it or before it")
+        }));
     }
     let all = || routes(state).map(|(_, route)| route);
     let limit = weight(&state.gateway, all(), usize::MAX).max(ROUTES_MAX_BYTES);
@@ -47,6 +52,11 @@ pub(super) fn put(state: &mut State, wanted: &BTreeMap<String, Vec<Middleware>>,
     done(state, changed)
 }
 
+/// A chain that cannot be used, and why.
+fn broken_chain(gateway: &GatewayState) -> Option<(&String, String)> {
+    gateway.middlewares.keys().find_map(|name| Some((name, gateway.expand(&[Middleware::Named(name.clone())]).fault?)))
+}
+
 fn define(
     state: &State,
     name: &str,
@@ -63,31 +73,47 @@ fn define(
     for step in steps {
         let Middleware::ForwardAuth(auth) = step else { continue };
         // Importing the same file again must not hand the login to a service that has come since. Only `replace`
-        // looks for another, once the first is gone.
+        // looks for another, once the first has lost that name.
+        let host = auth.service_name().unwrap_or_default();
+        let named = Vec::from_iter(services_named(state, &host).map(|service| &service.key));
         let known = present.and_then(|present| present.auth_services.get(&auth.url));
-        let service = match known.filter(|key| !replace || state.service(key).is_some()) {
+        let service = match known.filter(|key| !replace || named.contains(key)) {
             Some(key) => key.clone(),
-            None => auth_service(state, name, auth)?,
+            None => auth_service(state, name, &host, &named)?,
         };
         auth_services.insert(auth.url.clone(), service);
     }
     Ok(Arc::new(NamedMiddleware { steps: steps.to_vec(), auth_services }))
 }
 
-fn auth_service(state: &State, name: &str, auth: &ForwardAuth) -> Result<ServiceKey, FieldProblem> {
-    let host = auth.service_name().unwrap_or_default();
-    match Vec::from_iter(services_named(state, &host).map(|service| &service.key))[..] {
+fn auth_service(state: &State, name: &str, host: &str, named: &[&ServiceKey]) -> Result<ServiceKey, FieldProblem> {
+    let qualified = |key: &ServiceKey| format!("`{}.{}`", key.service.in_dns(), key.project);
+    // A restricted deployer could have taken the name before the real login was applied.
+    let is_doubtful = |key: &ServiceKey| {
+        state.project(&key.project).is_some_and(|project| project.restricted_release > 0)
+            && host.rsplit_once('.').is_none_or(|(_, project)| project != key.project.as_str())
+    };
+    match *named {
         [] => {
             let message = format!("forward auth names `{host}`, which is no service of the cluster");
             Err(problem(
                 name,
                 message,
-                "apply the project with that service first, or leave this one out with `--only`",
+                "name the service, not its public host, and apply its project first; or leave this one out with `--only`",
             ))
         }
         [first, .., last] if first.project != last.project => {
             let message = format!("forward auth names `{host}`, which is both `{first}` and `{last}`");
-            Err(problem(name, message, &format!("name the project, too, as in `{}.{}`", first.service, first.project)))
+            Err(problem(
+                name,
+                message,
+                &format!("name the project, too, as in {} or {}", qualified(first), qualified(last)),
+            ))
+        }
+        [only, ..] if is_doubtful(only) => {
+            let message = format!("forward auth names `{host}`, which is `{only}`, a service of a restricted deployer");
+            let hint = format!("if that is your login, write {}; otherwise apply your login first", qualified(only));
+            Err(problem(name, message, &hint))
         }
         [only, ..] => Ok(only.clone()),
     }
@@ -103,6 +129,11 @@ pub(super) fn remove(state: &mut State, names: &BTreeSet<String>) -> Outcome {
             }
             _ => continue,
         };
+        return Outcome::Rejected(Rejection::Inadmissible(vec![fault]));
+    }
+    if let Some((chain, _)) = broken_chain(&gateway) {
+        let fault =
+            problem(chain, format!("the chain `{chain}` would lose a member"), "remove it, too, or replace it first");
         return Outcome::Rejected(Rejection::Inadmissible(vec![fault]));
     }
     state.gateway = Arc::new(gateway);

@@ -187,9 +187,11 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     }
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
     release::give_addresses(state, &spec);
+    let ambiguity = before.as_ref().and_then(|before| crate::admission::forward_auth::admit(before, state, &spec));
     release::put_release(state, Some(&project), spec, Origin::RolledBack { of: back.of, to, cause: cause.clone() });
     if let Some(before) = before
-        && let Some(intrusion) = crate::isolation::intrusions(&before, state, &key.project).first()
+        && let Some(intrusion) =
+            ambiguity.or_else(|| crate::isolation::intrusions(&before, state, &key.project).into_iter().next())
     {
         *state = before;
         return pause(state, intrusion.to_string());

@@ -2,7 +2,7 @@
 
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
-use proto_model::route::{ForwardAuth, IMPORT_MIDDLEWARES, Route, wildcard_of};
+use proto_model::route::{ForwardAuth, Route, wildcard_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
@@ -80,7 +80,8 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     }
     let (written, route) = (route, &*state.gateway().resolve(route));
     if let Some(why) = &route.refused {
-        let next = format!("requests get 503 until the route is corrected, or an admin has run {IMPORT_MIDDLEWARES}");
+        let remedy = state.gateway().remedy(written);
+        let next = format!("requests get 503 until the route is corrected, or an admin has run {remedy}");
         return verdict("refused", why, &next);
     }
     let unready = |key: &ServiceKey| {
@@ -88,7 +89,8 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         (ready_tasks(state, key) == 0).then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
     };
     let of_auth = |auth: &ForwardAuth| {
-        if let Some(service) = state.gateway().auth_service(written, &auth.url) {
+        let unready = |service| unready(service).or_else(|| of_auth_port(state, service, auth.port()?));
+        if let Some(service) = state.gateway().auth_service(&auth.url) {
             let cause = format!("its named middleware asks {service}, which does not exist any more");
             let next = "requests get 503 until that is applied again, or the middleware is imported with `--replace`";
             return if state.service(service).is_some() {
@@ -127,6 +129,13 @@ fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdic
     let closed = super::ports::closed_in(state, key, Some(crate::gateway::port(state, key, route)));
     let word = if closed.len() < ready_tasks(state, key) { "degraded" } else { "unavailable" };
     Some(verdict(word, closed.first()?, super::ports::REMEDY))
+}
+
+fn of_auth_port(state: &State, service: &ServiceKey, port: u16) -> Option<RouteVerdict> {
+    let is_closed = super::ports::closed_in(state, service, Some(port)).len() >= ready_tasks(state, service);
+    let cause = format!("forward auth asks port {port} of {service}, on which nothing listens");
+    is_closed
+        .then(|| verdict("unavailable", &cause, "requests get 502 until it listens there, or the address is corrected"))
 }
 
 fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {

@@ -3,7 +3,7 @@
 use imbl::OrdMap;
 use proto_model::id::{BlobDigest, ServiceKey};
 use proto_model::revision::Wall;
-use proto_model::route::{AcmeChallenge, GatewaySettings, Middleware, Route, unmarked};
+use proto_model::route::{AcmeChallenge, Expansion, GatewaySettings, IMPORT_MIDDLEWARES, Middleware, Route, unmarked};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,7 @@ pub struct GatewayState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamedMiddleware {
+    /// Those of a chain name its members.
     pub steps: Vec<Middleware>,
     /// The service that each forward-auth URL meant when it was defined. No later service can take its place.
     pub auth_services: BTreeMap<String, ServiceKey>,
@@ -112,12 +113,34 @@ pub enum GatewayChange {
 impl GatewayState {
     /// The route as nodes get it.
     pub fn resolve<'a>(&self, route: &'a Route) -> Cow<'a, Route> {
-        route.resolved(|name| Some(&self.middlewares.get(name)?.steps[..]))
+        match route.on_ports(&self.settings.entrypoints) {
+            Cow::Borrowed(route) => self.with_middlewares(route),
+            Cow::Owned(route) => Cow::Owned(self.with_middlewares(&route).into_owned()),
+        }
     }
 
-    /// The service that a forward-auth URL of the resolved route means, if it comes from a named middleware.
-    pub fn auth_service(&self, route: &Route, url: &str) -> Option<&ServiceKey> {
-        let (url, name) = unmarked(url).filter(|(_, name)| route.named_middlewares().any(|used| used == *name))?;
+    /// The route with the steps of its named middlewares. Limits count this, so that no setting can exceed them.
+    pub fn with_middlewares<'a>(&self, route: &'a Route) -> Cow<'a, Route> {
+        route.resolved(|name| self.steps_of(name))
+    }
+
+    pub fn expand<'a>(&'a self, steps: &'a [Middleware]) -> Expansion<'a> {
+        Expansion::of(steps, &|name| self.steps_of(name))
+    }
+
+    fn steps_of(&self, name: &str) -> Option<&[Middleware]> {
+        Some(&self.middlewares.get(name)?.steps)
+    }
+
+    /// What an admin can run if `resolve` refuses the route.
+    pub fn remedy(&self, route: &Route) -> String {
+        let known = &self.settings.entrypoints;
+        known.scheme(&route.entrypoints).map_or_else(|name| known.remedy(name), |_| IMPORT_MIDDLEWARES.to_owned())
+    }
+
+    /// The service that a forward-auth URL of a resolved route means, if it comes from a named middleware.
+    pub fn auth_service(&self, url: &str) -> Option<&ServiceKey> {
+        let (url, name) = unmarked(url)?;
         self.middlewares.get(name)?.auth_services.get(url)
     }
 

@@ -22,12 +22,20 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
     let change = GatewayChange::Configure(settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
     let info = NodeInfo { other_addresses: vec![[192, 0, 2, 8].into()], ..node() };
     let key = digest(9).0;
-    let of_servers =
-        [("local-dns", "off"), ("local-dns-hosts", "a.test"), ("acme-eab-kid", "7"), ("acme-eab-key", &key)];
+    let of_servers = [
+        ("https-entrypoints", "public"),
+        ("local-dns", "off"),
+        ("local-dns-hosts", "a.test"),
+        ("acme-eab-kid", "7"),
+        ("acme-eab-key", &key),
+    ];
     let of_servers = of_servers.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let mut named = spec();
     let routes = named.services.values_mut().flat_map(|service| &mut service.routes);
-    routes.for_each(|route| route.middlewares.push(Middleware::Named("login".to_owned())));
+    for route in routes {
+        route.middlewares.push(Middleware::Named("login".to_owned()));
+        route.entrypoints.push("public".to_owned());
+    }
     vec![
         ("gateway-memory-11", Command::ChangeGateway { change }),
         ("node-addresses-11", Command::RegisterNode { info }),

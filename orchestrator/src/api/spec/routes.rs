@@ -19,7 +19,7 @@ use crate::errors;
 
 /// A route that is refused for lack of a middleware counts as it is written.
 fn memory<'a>(state: &State, services: impl Iterator<Item = &'a ServiceSpec>) -> Result<usize, String> {
-    let resolve = |route| Some(state.gateway().resolve(route)).filter(|resolved| resolved.refused.is_none());
+    let resolve = |route| Some(state.gateway().with_middlewares(route)).filter(|resolved| resolved.refused.is_none());
     // One at a time, because each may be large once it is resolved.
     memory_of(services.flat_map(|s| &s.routes).map(|route| resolve(route).unwrap_or(Cow::Borrowed(route))))
 }

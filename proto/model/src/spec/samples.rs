@@ -260,6 +260,7 @@ pub fn service() -> ServiceSpec {
         shared_storage: ["/mnt/nfs".to_owned()].into(),
         routes: vec![crate::route::Route {
             backend_tls: false,
+            entrypoints: Vec::new(),
             middlewares: vec![crate::route::Middleware::COMPRESS],
             name: "web".into(),
             rule: "Host(`a.test`)".into(),

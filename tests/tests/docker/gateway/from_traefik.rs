@@ -76,10 +76,11 @@ fn a_service_that_speaks_only_https_is_reached_and_names_have_capitals() {
         let mut stream = StreamOwned::new(tls, listener.accept().expect("a client").0);
         let head =
             Vec::from_iter(BufReader::new(&mut stream).lines().map_while(Result::ok).take_while(|l| !l.is_empty()));
-        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\npanel").expect("it reads");
+        // The body ends with the connection, and without a `close_notify`.
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\n\r\npanel").expect("it reads");
         head.join("\n")
     });
     let answer = until_closed(site.send("GET / HTTP/1.1\r\nhost: a.test\r\nconnection: close\r\n\r\n"));
-    assert_has(&answer, &["200 OK", "Content-Length: 5", "panel"]);
+    assert_has(&answer, &["200 OK", "Content-Type: text/plain", "panel\r\n0\r\n\r\n"]);
     assert_has(&task.join().expect("no panic"), &["Host: a.test", "X-Forwarded-For: 127.0.0.1"]);
 }

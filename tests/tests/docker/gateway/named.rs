@@ -38,14 +38,14 @@ fn routes_fail_closed_until_their_middleware_is_imported_and_then_follow_it() {
                   traefik.http.services.s.loadbalancer.server.port: 9000}";
     let native = "x-wherry: {http: {host: b.test, scheme: http, port: 9000, middlewares: [login]}}";
     let applied = host.apply(&project("p", &[idle("web", labels), idle("sso", native)]));
-    assert_has(&applied.err, &["has a middleware `secured`", IMPORT]);
+    assert_has(&applied.err, &["no middleware `secured`", IMPORT]);
     backend::start(&host.task("p-web-1").net, "0.0.0.0:9000");
     until_served("http://a.test/", " 503");
     assert_has(&host.sh("ctl why a.test").out, &["`secured`", IMPORT]);
 
     host.write("login.yaml", LOGIN);
     host.write("chain.toml", CHAIN);
-    host.refuses(&format!("{IMPORT} chain.toml"), "chain.toml:5:1: `http.middlewares.secured.chain.middlewares`");
+    host.refuses(&format!("{IMPORT} chain.toml"), "in the chain `secured`, there is no middleware `login`");
     let import = format!("{IMPORT} login.yaml chain.toml");
     host.refuses(&import, "add `--only login,marked,secured`");
     let import = format!("{import} --only login,marked,secured");
@@ -63,13 +63,18 @@ fn routes_fail_closed_until_their_middleware_is_imported_and_then_follow_it() {
     host.write("chain.toml", &CHAIN.replace("one", "two"));
     host.refuses(&import, "add `--replace`");
     until_served("http://a.test/", "X-Marked: one");
-    let member = host.sh(&format!("{IMPORT} login.yaml chain.toml --only marked@file --replace")).expect(0);
-    assert_has(&member.err, &["`secured` keeps its earlier steps"]);
-    host.ok(&format!("{import} --replace"));
+    host.ok(&format!("{IMPORT} chain.toml --only marked@file --replace"));
     until_served("http://a.test/", "X-Marked: two");
 
-    host.refuses("ctl gateway middleware remove marked secured", "a route of `p/web` uses it");
-    host.ok("ctl gateway middleware remove marked; ctl delete project auth --yes");
+    host.write("wrong.yaml", &LOGIN.replace("//sso:9000", "//sso.auth:9999"));
+    host.ok(&format!("{IMPORT} wrong.yaml --only login --replace"));
+    eventually("why names the port", || host.sh("ctl why a.test").out.contains("asks port 9999 of auth/sso"));
+    host.ok(&format!("{import} --replace"));
+
+    host.write("idle.yaml", "http: {middlewares: {gzip: {compress: {}}, all: {chain: {middlewares: [gzip]}}}}");
+    host.refuses(&format!("{IMPORT} idle.yaml; ctl gateway middleware remove gzip"), "`all` would lose a member");
+    host.refuses("ctl gateway middleware remove marked", "a route of `p/web` uses it");
+    host.ok("ctl gateway middleware remove gzip all; ctl delete project auth --yes");
     until_served("-b s=1 http://a.test/", " 503");
     assert_has(&host.sh("ctl why a.test").out, &["auth/sso, which does not exist"]);
     assert_has(&host.ok(&format!("{IMPORT} login.yaml --only login")), &["auth/sso"]);
@@ -77,4 +82,16 @@ fn routes_fail_closed_until_their_middleware_is_imported_and_then_follow_it() {
 
     let open = idle("web", &labels.replace("middlewares: secured@file", "priority: 1"));
     assert_has(&host.submit("plan", &project("p", &[open])).err, &["loses its login or allowlist at once"]);
+
+    // An entrypoint with an unusual name is defined by an admin, too.
+    let on_lan = idle("web", &labels.replace("middlewares: secured@file", "entrypoints: lan"));
+    assert_has(&host.apply(&project("p", &[on_lan])).err, &["no entrypoint `lan`", "`http-entrypoints=lan`"]);
+    backend::start(&host.task("p-web-1").net, "0.0.0.0:9000");
+    until_served("http://a.test/", " 503");
+    host.ok("ctl gateway settings http-entrypoints=lan");
+    until_served("http://a.test/", " 200");
+    assert!(!host.ok("ctl get routes").contains("https://a.test"));
+    host.ok("ctl gateway settings http-entrypoints=off https-entrypoints=lan");
+    until_served("http://a.test/", " 308");
+    until_served("-k https://a.test/", " 200");
 }

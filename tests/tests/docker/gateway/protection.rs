@@ -134,3 +134,16 @@ fn tls_is_passed_through_by_its_name() {
         &["PROXY TCP4 127.0.0.9 127.0.0.1 ", r" 443\r\n\x16\x03"],
     );
 }
+
+#[test]
+fn of_two_routes_for_the_same_requests_the_one_with_a_login_wins() {
+    let open = "host: a.test, compress: true, max_body: 1m";
+    Site::new(&[open, &format!("host: a.test, basic_auth: {USERS}"), open]).check("https://a.test/", &[" 401"]);
+}
+
+#[test]
+fn a_login_is_asked_at_its_root_if_its_url_has_only_a_query() {
+    let site = Site::new(&["host: a.test, forward_auth: {url: 'http://login:9000?rd=x'}"]);
+    site.check("https://a.test/page", &[" 200"]);
+    assert_has(&site.seen().concat(), &["/?rd=x"]);
+}

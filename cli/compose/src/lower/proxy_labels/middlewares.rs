@@ -42,6 +42,9 @@ pub(super) fn read(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal
             options.accept("port", &["443"]);
             Middleware::RedirectToHttps(options.flag("permanent"))
         }
+        "redirectscheme" => {
+            return Err(options.take("scheme").unwrap_or(options.first).refusal("the scheme must be `https`"));
+        }
         "redirectregex" => Middleware::Redirect(Redirect {
             pattern: options.required("regex")?,
             replacement: options.required("replacement")?,
@@ -79,6 +82,8 @@ pub(super) fn read(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal
         "forwardauth" => {
             // The setting `trusted-proxies` decides that.
             options.flag("trustforwardheader");
+            // It bounds Traefik's memory. The gateway streams that body.
+            options.number::<i64>("maxresponsebodysize")?;
             Middleware::ForwardAuth(ForwardAuth {
                 url: options.required("address")?,
                 copy_headers: options.list("authresponseheaders"),

@@ -11,7 +11,7 @@ mod traefik;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::route::rule::Rule;
-use proto_model::route::{FEWER_PATTERNS, IMPORT_MIDDLEWARES, Route, is_label_proxy, memory_of};
+use proto_model::route::{Entrypoints, FEWER_PATTERNS, IMPORT_MIDDLEWARES, Route, is_label_proxy, memory_of};
 
 use super::super::tree::{Mark, Node, Value};
 use super::model::Service;
@@ -94,13 +94,23 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
         if let Some(Refusal { why, .. }) = refusal.or_else(|| unclear.get(&service).cloned()) {
             route = route.refusing(why);
         }
-        // `apply` hears from the servers whether the cluster has them.
-        let named = Vec::from_iter(route.named_middlewares()).join("`, `");
-        if cx.checks_all_keys() && !named.is_empty() {
-            let needs = format!("route `{}` needs `{named}` among the cluster's middlewares", route.name);
-            cx.remark(label.at, format!("{needs}; an admin defines those with {IMPORT_MIDDLEWARES}"));
+        if cx.checks_all_keys() {
+            remark_on_cluster_names(cx, &route, label.at);
         }
         services[service].spec.routes.extend(route.check().ok().map(|_| Route { from_labels: true, ..route }));
+    }
+}
+
+/// For `check`. `apply` hears from the servers whether the cluster has them.
+fn remark_on_cluster_names(cx: &mut Context<'_>, route: &Route, at: Mark) {
+    let named = Vec::from_iter(route.named_middlewares()).join("`, `");
+    if !named.is_empty() {
+        let needs = format!("route `{}` needs `{named}` among the cluster's middlewares", route.name);
+        cx.remark(at, format!("{needs}; an admin defines those with {IMPORT_MIDDLEWARES}"));
+    }
+    if let Err(name) = Entrypoints::default().scheme(&route.entrypoints) {
+        let settings = "the gateway's setting `https-entrypoints` or `http-entrypoints`";
+        cx.remark(at, format!("route `{}` needs the entrypoint `{name}` in {settings}", route.name));
     }
 }
 

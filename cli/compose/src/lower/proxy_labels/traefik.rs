@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::route::rule::{Rule, host_name};
-use proto_model::route::{Middleware, Route, RouteScheme, comma_list};
+use proto_model::route::{Entrypoints, Route, RouteScheme, comma_list, entrypoint_names};
 
 use super::super::routes::sticky_cookie;
 use super::chain::{self, Meant};
@@ -12,12 +12,20 @@ use super::options::{Label, Options, Refusal};
 use super::{Findings, Found, Labelled};
 use crate::tree::Mark;
 
-const SECURE_ENTRYPOINTS: [&str; 5] = ["websecure", "https", "secure", "web-secure", "web-secured"];
-const PLAIN_ENTRYPOINTS: [&str; 3] = ["web", "http", "insecure"];
-/// They tell Traefik which containers are its own, and how to reach them. The last two are of Traefik 1, and later
-/// versions ignore them.
-const WITHOUT_MEANING: [&str; 7] =
-    ["docker.network", "docker.lbswarm", "swarm.network", "swarm.lbswarm", "constraint", "port", "backend"];
+/// They tell Traefik which containers are its own, and how to reach them. Those from `port` on are of Traefik 1: later
+/// versions ignore them, and none was meant to restrict access.
+const WITHOUT_MEANING: [&str; 10] = [
+    "docker.network",
+    "docker.lbswarm",
+    "swarm.network",
+    "swarm.lbswarm",
+    "constraint",
+    "port",
+    "backend",
+    "frontend.redirect",
+    "frontend.passhostheader",
+    "frontend.priority",
+];
 
 /// By `http.routers` or the like, and name.
 #[derive(Default)]
@@ -74,7 +82,7 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
 /// A router without entrypoints and `tls` gets HTTPS only if Traefik's unseen file turns TLS on for all. Beside routers
 /// that differ, it gets HTTPS here if it protects something. Returns a notice.
 fn choose_scheme(Found { route, refusal, .. }: &mut Found<'_>) -> String {
-    let protects = refusal.is_some() || route.middlewares.iter().any(Middleware::may_restrict_access);
+    let protects = refusal.is_some() || route.may_restrict_access();
     let (scheme, words) =
         if protects { (RouteScheme::Both, "HTTP and HTTPS") } else { (RouteScheme::Http, "HTTP only") };
     route.scheme = scheme;
@@ -135,6 +143,9 @@ impl<'a> Definitions<'a> {
             route.middlewares = chain::of_list(label, &|name, by| self.middleware(protocol, name, by))?;
         }
         if options.accept("service", &["noop@internal"]) {
+            if route.middlewares.is_empty() {
+                return Err(found.label.refusal("its service is `noop@internal`, and no middleware redirects"));
+            }
             return options.finish();
         }
         if let Some(definition) = self.service(protocol, options.take("service"), found)? {
@@ -180,7 +191,7 @@ impl<'a> Definitions<'a> {
     }
 }
 
-/// Entrypoints are defined in a file that is not seen here, so only the usual names have a meaning.
+/// The servers look up the names that are not the usual ones.
 fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refusal> {
     for (_, label) in options.take_below("tls.domains[") {
         for name in comma_list(&label.value) {
@@ -190,20 +201,16 @@ fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refus
     let is_switched_on = options.accept("tls", &[""]) || options.flag("tls");
     let has_tls = is_switched_on || options.has("tls") || !route.domains.is_empty();
     options.take("tls.certresolver");
-    let label = options.take("entrypoints");
-    let names = label.map(|label| comma_list(&label.value.to_ascii_lowercase())).unwrap_or_default();
-    let [secure, plain] = [&SECURE_ENTRYPOINTS[..], &PLAIN_ENTRYPOINTS]
-        .map(|known| names.iter().filter(|n| known.contains(&n.as_str())).count());
-    if let Some(label) = label.filter(|_| secure + plain < names.len()) {
-        return Err(label.refusal("the gateway has only `web` (port 80) and `websecure` (port 443)"));
+    let names =
+        options.take("entrypoints").map(|label| entrypoint_names(&label.value).map_err(|why| label.refusal(&why)));
+    let names = names.transpose()?.unwrap_or_default();
+    let usual = Entrypoints::default().scheme(&names).ok();
+    if usual.is_none() {
+        route.entrypoints = names;
     }
-    route.scheme = match (secure, plain) {
-        _ if route.scheme == RouteScheme::Passthrough => route.scheme,
-        _ if has_tls => RouteScheme::Https,
-        (0, _) => RouteScheme::Http,
-        (_, 0) => RouteScheme::Https,
-        _ => RouteScheme::Both,
-    };
+    if route.scheme != RouteScheme::Passthrough {
+        route.scheme = if has_tls { RouteScheme::Https } else { usual.unwrap_or(RouteScheme::Both) };
+    }
     options.accept("tls.options", &["default", "default@file"]);
     if let Some(label) = options.take("tls.options") {
         return Err(label.refusal(
