@@ -88,7 +88,7 @@ impl DockerRuntime {
         Ok(self.listed(filters).await?.into_iter().filter(|listed| compose::container(listed).is_some()).collect())
     }
 
-    async fn inspect_fully(&self, id: &str) -> Result<ContainerInspectResponse, RuntimeError> {
+    pub(super) async fn inspect_fully(&self, id: &str) -> Result<ContainerInspectResponse, RuntimeError> {
         let inspect = |docker: bollard::Docker| async move {
             docker.inspect_container(id, None::<InspectContainerOptions>).await
         };

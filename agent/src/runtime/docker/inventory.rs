@@ -1,5 +1,6 @@
 //! Takes the node's inventory: asks Docker for volumes and containers, and looks at their directories on the host.
 
+use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
@@ -120,11 +121,21 @@ impl DockerRuntime {
         let ping = |docker: bollard::Docker| async move { docker.ping().await.map(|_| docker) };
         let docker = self.call("stream events", Object::Engine, self.deadlines().look, ping).await?;
         let events = docker.events(Some(options)).take_while(|event| std::future::ready(event.is_ok()));
-        let hints = events.map(|event| {
-            let attributes = event.ok().and_then(|event| event.actor?.attributes).unwrap_or_default();
-            if attributes.contains_key(label::TASK) { DataHint::Task } else { DataHint::Any }
-        });
-        Ok(hints.boxed())
+        let runtime = self.clone();
+        Ok(events.then(move |event| runtime.clone().hint_of(event.unwrap_or_default())).boxed())
+    }
+
+    async fn hint_of(self, event: EventMessage) -> DataHint {
+        let actor = event.actor.unwrap_or_default();
+        if actor.attributes.is_some_and(|attributes| attributes.contains_key(label::TASK)) {
+            return DataHint::Task;
+        }
+        // Docker 20.10 announces an exit while it still lists the container as running, and no further event may follow.
+        // An inspection waits for the container's lock, and so for the list.
+        if let (Some("die"), Some(id)) = (event.action.as_deref(), actor.id) {
+            let _ = self.inspect_fully(&id).await;
+        }
+        DataHint::Any
     }
 }
 

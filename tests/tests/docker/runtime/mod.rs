@@ -6,6 +6,7 @@
 
 mod builds;
 mod containers;
+mod inventory;
 mod keys;
 mod lab;
 mod misbehaving;
