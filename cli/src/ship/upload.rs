@@ -22,6 +22,10 @@ const REDRAW_EVERY: Duration = Duration::from_millis(100);
 /// Without a terminal, progress is a line of its own.
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
+/// A change of leader cuts the stream, and the next one goes on after the last whole layer.
+const RESUMES_MAX: usize = 2;
+const RESUME_AFTER: Duration = Duration::from_secs(1);
+
 /// Writes the layer with this digest, compressed. It may block.
 pub type WriteLayer = Arc<dyn Fn(&str, &mut dyn Write) -> io::Result<()> + Send + Sync>;
 
@@ -42,7 +46,7 @@ pub async fn artifact(
     let put =
         v1::PutArtifactAction { project: shipment.cluster.project.to_string(), manifest: Some(manifest.into()), sizes };
     let mut progress = Progress { terminal, name: &manifest.name, bytes: 0, shown: Instant::now() };
-    let sent = Box::pin(send(shipment, put, write, &mut progress)).await;
+    let sent = Box::pin(send_resuming(shipment, put, write, &mut progress)).await;
     let (terminal, name) = (progress.terminal, &manifest.name);
     if terminal.live {
         terminal.say_inline("\r\x1b[2K");
@@ -60,6 +64,21 @@ pub async fn artifact(
         (count, size) => terminal.say(&format!("uploaded {name}: {count} of {of} layers, {size}")),
     }
     Ok(())
+}
+
+async fn send_resuming(
+    shipment: Shipment<'_>,
+    put: v1::PutArtifactAction,
+    write: WriteLayer,
+    progress: &mut Progress<'_>,
+) -> Result<Vec<String>, Failure> {
+    for _ in 0..RESUMES_MAX {
+        match send(shipment, put.clone(), Arc::clone(&write), progress).await {
+            Err(failure) if failure.exit == Exit::TimedOut => tokio::time::sleep(RESUME_AFTER).await,
+            outcome => return outcome,
+        }
+    }
+    send(shipment, put, write, progress).await
 }
 
 /// Returns the layers that were sent.
