@@ -16,7 +16,7 @@ use tests::docker::{IMAGE, until_true};
 
 use crate::report::{Report, Values};
 
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 15;
 
 /// What is measured, its unit, and the script that prints it for the address in `$to`.
 type Meter = (&'static str, &'static str, &'static str);

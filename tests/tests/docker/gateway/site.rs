@@ -36,7 +36,7 @@ pub fn routes(project: &str, keys: &str) -> Vec<RouteConfig> {
         service: format!("{project}/web"),
         // As in a cluster without named middlewares.
         route: route.resolved(|_| None).into_owned(),
-        auth_services: [("http://login:9000/verify".to_owned(), "p/login".to_owned())].into(),
+        auth_services: ["/verify", "?rd=x"].map(|end| (format!("http://login:9000{end}"), "p/login".to_owned())).into(),
     };
     spec.services.pop_first().expect("web").1.routes.into_iter().map(config).collect()
 }
