@@ -60,6 +60,18 @@ fn several_host_patterns_are_whole_names() {
 
 #[test]
 fn a_service_that_speaks_only_https_is_reached_and_names_have_capitals() {
+    let answer = through_tls(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\npanel");
+    assert_has(&answer, &["200 OK", "Content-Length: 5", "panel"]);
+}
+
+#[test]
+fn a_body_over_tls_may_end_with_its_connection() {
+    let answer = through_tls(b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\n\r\npanel");
+    assert_has(&answer, &["200 OK", "Content-Type: text/plain", "panel\r\n0\r\n\r\n"]);
+}
+
+/// What a client gets from a task that sends this over TLS, and closes without a `close_notify`.
+fn through_tls(response: &'static [u8]) -> String {
     let site = labelled(&[
         "routers.r.rule=Host(`a.test`)",
         "services.s.loadbalancer.server.port=8443",
@@ -76,11 +88,10 @@ fn a_service_that_speaks_only_https_is_reached_and_names_have_capitals() {
         let mut stream = StreamOwned::new(tls, listener.accept().expect("a client").0);
         let head =
             Vec::from_iter(BufReader::new(&mut stream).lines().map_while(Result::ok).take_while(|l| !l.is_empty()));
-        // The body ends with the connection, and without a `close_notify`.
-        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\n\r\npanel").expect("it reads");
+        stream.write_all(response).expect("it reads");
         head.join("\n")
     });
     let answer = until_closed(site.send("GET / HTTP/1.1\r\nhost: a.test\r\nconnection: close\r\n\r\n"));
-    assert_has(&answer, &["200 OK", "Content-Type: text/plain", "panel\r\n0\r\n\r\n"]);
     assert_has(&task.join().expect("no panic"), &["Host: a.test", "X-Forwarded-For: 127.0.0.1"]);
+    answer
 }
