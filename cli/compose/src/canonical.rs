@@ -38,6 +38,8 @@ pub struct Document {
     pub name: Option<String>,
     pub services: Map<String, Json>,
     #[serde(skip_serializing_if = "Map::is_empty")]
+    pub jobs: Map<String, Json>,
+    #[serde(skip_serializing_if = "Map::is_empty")]
     pub networks: Map<String, Json>,
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub volumes: Map<String, Json>,
@@ -75,20 +77,21 @@ pub fn config(options: &LoadOptions, sources: &dyn Sources, interpolates: bool) 
     Ok(Config { document, name, profiles, environment, notices })
 }
 
-/// Each service's environment and labels, with `env_file` and `label_file` merged in.
+/// The environment and labels of each service and job, by its path, with `env_file` and `label_file` merged in.
 type MergedVariables = BTreeMap<String, [Map<String, Json>; 2]>;
 
 fn files(cx: &mut Context<'_>, root: &Node) -> MergedVariables {
     let mut files = MergedVariables::new();
-    let Some(Value::Map(services)) = root.get("services").map(|e| &e.value.value) else { return files };
-    for entry in services.iter().filter(|e| matches!(e.value.value, Value::Map(_))) {
-        let field = Field { path: format!("services.{}", entry.key), at: entry.at, node: &entry.value };
+    let sections = ["services", "jobs"].into_iter().filter_map(|section| root.get(section));
+    let entries = sections.flat_map(|section| section.value.entries().iter().map(|entry| (&section.key, entry)));
+    for (section, entry) in entries.filter(|(_, e)| matches!(e.value.value, Value::Map(_))) {
+        let field = Field { path: format!("{section}.{}", entry.key), at: entry.at, node: &entry.value };
         let Some(mut keys) = cx.map(&field) else { continue };
         let text = |text: String| Json::String(escaped(&text));
         let variables = environment::resolved(cx, &mut keys).into_iter();
         let variables = variables.map(|(name, value)| (name, value.map_or(Json::Null, text))).collect();
         let labels = environment::labels(cx, &mut keys).into_iter().map(|(name, value)| (name, text(value))).collect();
-        files.insert(entry.key.clone(), [variables, labels]);
+        files.insert(field.path, [variables, labels]);
     }
     files
 }
@@ -99,12 +102,13 @@ fn document(cx: &mut Context<'_>, root: Node, mut files: MergedVariables) -> Doc
     for Entry { key, value, .. } in sections {
         let path = Path::top(&key);
         match (key.as_str(), value.value) {
-            ("name" | "version", _) => {}
-            ("services", Value::Map(services)) => {
+            ("name" | "version", _) | ("services" | "jobs", Value::Null) => {}
+            (section @ ("services" | "jobs"), Value::Map(services)) => {
+                let rendered = if section == "jobs" { &mut document.jobs } else { &mut document.services };
                 for Entry { key, value, .. } in services {
-                    let known = files.remove(&key);
+                    let known = files.remove(&format!("{section}.{key}"));
                     let service = service(cx, value, &path.below(&key), known);
-                    document.services.insert(key, service);
+                    rendered.insert(key, service);
                 }
             }
             // `x-` extensions are copied verbatim, without interpolation.
@@ -190,8 +194,8 @@ fn port(port: &PortSpec) -> Json {
 fn canonical(cx: &mut Context<'_>, node: Node, path: &Path<'_>) -> Json {
     let keys = path.keys();
     let node = match keys.as_slice() {
-        ["services", _, "command" | "entrypoint"] => words(node),
-        ["services", _, "healthcheck", "test"] => shell(node),
+        ["services" | "jobs", _, "command" | "entrypoint"] => words(node),
+        ["services" | "jobs", _, "healthcheck", "test"] => shell(node),
         _ => long_form(node, path),
     };
     let at = node.at;
@@ -205,7 +209,7 @@ fn canonical(cx: &mut Context<'_>, node: Node, path: &Path<'_>) -> Json {
                 (key, json)
             };
             let mut map: Map<String, Json> = entries.into_iter().map(entry).collect();
-            if matches!(keys.as_slice(), ["services", _, "build"]) && !map.contains_key("context") {
+            if matches!(keys.as_slice(), ["services" | "jobs", _, "build"]) && !map.contains_key("context") {
                 map.insert("context".to_owned(), json!(escaped(&cx.dir(at).to_string_lossy())));
             }
             Json::Object(map)
@@ -245,16 +249,20 @@ fn scalar_text(cx: &Context<'_>, at: Mark, scalar: &Scalar, keys: &[&str]) -> Js
     let mounted = |text: &str| if cfg!(windows) { text.to_owned() } else { absolute(text) };
     let text = scalar.text.as_str();
     let text = match keys {
-        ["configs" | "secrets", _, "file"] | ["services", _, "build", "context"] if !is_remote(text) => absolute(text),
-        ["services", _, "env_file" | "label_file"] | ["services", _, "env_file", "path"] => absolute(text),
-        ["services", _, "volumes"] => match text.split_once(':') {
+        ["configs" | "secrets", _, "file"] | ["services" | "jobs", _, "build", "context"] if !is_remote(text) => {
+            absolute(text)
+        }
+        ["services" | "jobs", _, "env_file" | "label_file"] | ["services" | "jobs", _, "env_file", "path"] => {
+            absolute(text)
+        }
+        ["services" | "jobs", _, "volumes"] => match text.split_once(':') {
             Some((source, rest)) if is_path(source) => format!("{}:{rest}", mounted(source)),
             _ => text.to_owned(),
         },
-        ["services", _, "volumes", "source"] | ["volumes", _, "driver_opts", "device"] if is_path(text) => {
+        ["services" | "jobs", _, "volumes", "source"] | ["volumes", _, "driver_opts", "device"] if is_path(text) => {
             mounted(text)
         }
-        ["services", _, "security_opt"] => match text.split_once(['=', ':']) {
+        ["services" | "jobs", _, "security_opt"] => match text.split_once(['=', ':']) {
             Some(("seccomp", file)) if !matches!(file, "unconfined" | "builtin") => {
                 format!("seccomp={}", absolute(file))
             }

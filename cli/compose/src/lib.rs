@@ -193,10 +193,11 @@ pub fn load(options: &LoadOptions, sources: &dyn Sources) -> Result<Loaded, Vec<
     let files = cx.names();
     let dir = cx.dir(tree::Mark::default()).to_owned();
     let (relative_paths, external) = (std::mem::take(&mut cx.relative_paths), std::mem::take(&mut cx.external));
+    let implied = std::mem::take(&mut cx.implied);
     let (problems, notices) = cx.finish();
     match (assembled, lowered) {
         (Some(assembled), Some((spec, blobs, builds))) if problems.is_empty() => {
-            let spans = Spans::of(&assembled.root, files);
+            let spans = Spans::of(&assembled.root, files, implied);
             Ok(Loaded { spec, blobs, builds, dir, relative_paths, external, notices, spans })
         }
         _ if !problems.is_empty() => Err(problems),

@@ -132,7 +132,9 @@ impl Notices {
         let mut places: BTreeMap<(String, Option<Arc<str>>), usize> = BTreeMap::new();
         for RankedNotice { notice, service, .. } in self.all {
             let shared = match &service {
-                Some(name) => notice.text.replace(&format!("services.{name}."), ""),
+                Some(name) => {
+                    notice.text.replace(&format!("services.{name}."), "").replace(&format!("`jobs.{name}."), "`")
+                }
                 None => notice.text.clone(),
             };
             // Notices that belong to no service are not grouped.

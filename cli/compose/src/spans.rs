@@ -22,9 +22,9 @@ pub struct Spans {
 }
 
 impl Spans {
-    /// Indexes a document. `files`: the file names, indexed by `Mark::file`.
-    pub(super) fn of(root: &Node, files: Vec<Arc<str>>) -> Spans {
-        let mut spans = Spans { files, marks: BTreeMap::new() };
+    /// Indexes a document. `files`: the file names, indexed by `Mark::file`. `implied`: paths that it lacks.
+    pub(super) fn of(root: &Node, files: Vec<Arc<str>>, implied: BTreeMap<String, Mark>) -> Spans {
+        let mut spans = Spans { files, marks: implied };
         spans.walk(root, "", 0);
         spans
     }
@@ -61,11 +61,17 @@ impl Spans {
     pub fn locate(&self, field: &str) -> Option<Position> {
         let mut path = field;
         loop {
-            if let Some(mark) = self.marks.get(path) {
+            if let Some(mark) = self.marks.get(path).or_else(|| self.of_job(path)) {
                 return Some(self.position(mark));
             }
             path = &path[..path.rfind(['.', '['])?];
         }
+    }
+
+    /// To the servers, a job is a service.
+    fn of_job(&self, path: &str) -> Option<&Mark> {
+        let below = path.strip_prefix("services.")?.replace(".deploy.placement", ".x-wherry.placement");
+        self.marks.get(&format!("jobs.{below}"))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, Position)> {

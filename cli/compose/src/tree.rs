@@ -3,6 +3,8 @@
 //! Scalars stay text until a caller asks for a type, so an interpolated value can be a string or a number. Built by
 //! `parse`, changed by `interpolate`, read by `lower`.
 
+use std::collections::BTreeMap;
+
 /// File, line and column (in characters); the latter two from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Mark {
@@ -149,10 +151,30 @@ impl Node {
         }
     }
 
-    pub fn get(&self, key: &str) -> Option<&Entry> {
+    /// The entries of a map. Any other value has none.
+    pub fn entries(&self) -> &[Entry] {
         match &self.value {
-            Value::Map(entries) => entries.iter().find(|e| e.key == key),
-            _ => None,
+            Value::Map(entries) => entries,
+            _ => &[],
+        }
+    }
+
+    pub fn get(&self, key: &str) -> Option<&Entry> {
+        self.entries().iter().find(|e| e.key == key)
+    }
+
+    pub fn child(&self, key: &str) -> Option<&Node> {
+        self.get(key).map(|entry| &entry.value)
+    }
+
+    /// Where each name of a map, or of a list of `NAME=value`, is written.
+    pub fn name_marks(&self) -> BTreeMap<&str, Mark> {
+        match &self.value {
+            Value::List(items) => BTreeMap::from_iter(items.iter().filter_map(|item| match &item.value {
+                Value::Scalar(scalar) => Some((scalar.text.split('=').next()?, item.at)),
+                _ => None,
+            })),
+            _ => self.entries().iter().map(|entry| (entry.key.as_str(), entry.at)).collect(),
         }
     }
 }

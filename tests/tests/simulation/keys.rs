@@ -24,6 +24,17 @@ use proto::spec::{PortMode, ServiceSpec};
 use serde_json::{Value, json};
 
 const SCHEMA: &str = include_str!("../../../cli/compose/schema/compose-spec.json");
+/// Keys that Docker documents and our copy of the schema lacks. They need fixtures too.
+const NEWER_KEYS: [&str; 8] = [
+    "jobs",
+    "jobs.triggers",
+    "jobs.triggers.manual",
+    "jobs.triggers.schedule",
+    "jobs.triggers.schedule.cron",
+    "jobs.triggers.schedule.timezone",
+    "jobs.triggers.schedule.concurrency",
+    "jobs.triggers.schedule.missed_fires",
+];
 const DIRECTORY: &str = "/home/me/shop";
 
 fn root() -> PathBuf {
@@ -55,7 +66,7 @@ impl Sources for Files {
 /// Every key of the schema: `services.healthcheck.test` for `services: {ANY: {healthcheck: {test: }}}`.
 fn keys_of_schema() -> BTreeSet<String> {
     let schema: Value = serde_json::from_str(SCHEMA).expect("the schema is JSON");
-    let mut keys = BTreeSet::new();
+    let mut keys = BTreeSet::from(NEWER_KEYS.map(str::to_owned));
     walk(&schema, &schema, "", &mut Vec::new(), &mut keys);
     keys
 }
@@ -365,7 +376,7 @@ fn key_of(path: &str) -> String {
             kept.push(part);
         }
         let named = match kept.as_slice() {
-            [section] => ["services", "volumes", "networks", "configs", "secrets", "models"].contains(section),
+            [section] => ["services", "jobs", "volumes", "networks", "configs", "secrets", "models"].contains(section),
             ["services", "build", "ulimits"] => true,
             ["services", key] => {
                 ["networks", "depends_on", "ulimits", "models"].contains(key) && !path.contains("volumes[")

@@ -1,4 +1,4 @@
-//! `include`: imports the services, volumes, networks, configs and secrets of other files, each with its own directory
+//! `include`: imports the services, jobs, volumes, networks, configs and secrets of other files, each with its own directory
 //! and variables (Compose Specification, section 14).
 //!
 //! Never merges: a name defined in both files is an error unless the definitions are equal. Called by `assemble`.
@@ -13,7 +13,7 @@ use super::{Assembly, INCLUDE_MAX_DEPTH, merge, over, remote};
 use crate::context::{Context, Environment, Field, Origin};
 
 /// The top-level sections that are imported.
-const SECTIONS: [&str; 5] = ["services", "volumes", "networks", "configs", "secrets"];
+const SECTIONS: [&str; 6] = ["services", "jobs", "volumes", "networks", "configs", "secrets"];
 
 /// One item of `include`.
 struct Included {

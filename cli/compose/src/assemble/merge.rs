@@ -54,7 +54,8 @@ enum Rule {
 fn rule(path: &Path<'_>) -> Rule {
     let keys = path.keys();
     let below_service = match keys.as_slice() {
-        ["services", _, below @ ..] => below,
+        ["services" | "jobs", _, below @ ..] => below,
+        ["volumes", _, "x-wherry", "backup", "before" | "after"] => return Rule::Replace,
         [_, _, "labels"] => return Rule::Pairs,
         _ => return Rule::Plain,
     };

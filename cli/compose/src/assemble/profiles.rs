@@ -1,4 +1,4 @@
-//! `profiles`: drops services that have profiles, none of them active (Compose Specification, section 15).
+//! `profiles`: drops services and jobs that have profiles, none of them active (Compose Specification, section 15).
 //!
 //! One notice lists the dropped services. Called by `assemble`.
 
@@ -12,27 +12,44 @@ const VARIABLE: &str = "COMPOSE_PROFILES";
 /// Maximum number of names in the notice about skipped services.
 const SHOWN: usize = 8;
 
-/// Removes the services without an active profile. Returns all profiles that the manifest mentions.
+struct Skipped {
+    /// `service` or `job`.
+    kind: &'static str,
+    name: String,
+    at: Mark,
+    profiles: Vec<String>,
+}
+
+/// Removes the services and jobs without an active profile. Returns all profiles that the manifest mentions.
 pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSet<String> {
     let active = active(cx, asked);
     let mut known = BTreeSet::new();
     let Value::Map(top) = &mut root.value else { return known };
-    let Some(section) = top.iter_mut().find(|e| e.key == "services") else { return known };
-    let Value::Map(entries) = &mut section.value.value else { return known };
-    let (mut left_out, before) = (Vec::new(), entries.len());
-    entries.retain_mut(|entry| {
-        let profiles = taken(cx, entry);
-        known.extend(profiles.iter().filter(|profile| !profile.is_empty()).cloned());
-        // The empty name is the profile that is active while none is chosen.
-        let is_default = profiles.is_empty() || active.is_empty() && profiles.iter().any(String::is_empty);
-        let wanted = is_default || active.contains("*") || profiles.iter().any(|p| active.contains(p));
-        if !wanted {
-            left_out.push((entry.key.clone(), entry.at, profiles.clone()));
-            cx.left_out.insert(entry.key.clone(), profiles);
-        }
-        wanted
-    });
-    say(cx, &left_out, section.at, before == left_out.len());
+    let (mut left_out, mut before, mut first_section) = (Vec::new(), 0, None);
+    for section in top.iter_mut() {
+        let kind = match section.key.as_str() {
+            "services" => "service",
+            "jobs" => "job",
+            _ => continue,
+        };
+        let Value::Map(entries) = &mut section.value.value else { continue };
+        before += entries.len();
+        first_section.get_or_insert(section.at);
+        entries.retain_mut(|entry| {
+            let profiles = taken(cx, kind, entry);
+            known.extend(profiles.iter().filter(|profile| !profile.is_empty()).cloned());
+            // The empty name is the profile that is active while none is chosen.
+            let is_default = profiles.is_empty() || active.is_empty() && profiles.iter().any(String::is_empty);
+            let wanted = is_default || active.contains("*") || profiles.iter().any(|p| active.contains(p));
+            if !wanted {
+                left_out.push(Skipped { kind, name: entry.key.clone(), at: entry.at, profiles: profiles.clone() });
+                cx.left_out.insert(entry.key.clone(), profiles);
+            }
+            wanted
+        });
+    }
+    let Some(at) = first_section else { return known };
+    say(cx, &left_out, at, before == left_out.len());
     for profile in asked.iter().flat_map(|p| p.split(',')).filter(|p| *p != "*" && !known.contains(*p)) {
         cx.remark(Mark::default(), format!("no service has the profile `{}`", shorten(profile)));
     }
@@ -47,11 +64,11 @@ fn active(cx: &Context<'_>, asked: &[String]) -> BTreeSet<String> {
 }
 
 /// Removes a service's `profiles` key and returns its values.
-fn taken(cx: &mut Context<'_>, entry: &mut Entry) -> Vec<String> {
+fn taken(cx: &mut Context<'_>, kind: &str, entry: &mut Entry) -> Vec<String> {
     let Value::Map(keys) = &mut entry.value.value else { return Vec::new() };
     let Some(index) = keys.iter().position(|e| e.key == "profiles") else { return Vec::new() };
     let written = keys.remove(index);
-    let path = format!("services.{}.profiles", shorten(&entry.key));
+    let path = format!("{kind}s.{}.profiles", shorten(&entry.key));
     cx.understood(path.clone(), written.at);
     if written.value.value == Value::Null {
         return Vec::new();
@@ -69,17 +86,18 @@ fn is_name(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(allowed)
 }
 
-fn say(cx: &mut Context<'_>, left_out: &[(String, Mark, Vec<String>)], services_at: Mark, is_all: bool) {
-    let Some((_, first, _)) = left_out.first() else { return };
+fn say(cx: &mut Context<'_>, left_out: &[Skipped], services_at: Mark, is_all: bool) {
+    let Some(Skipped { at: first, .. }) = left_out.first() else { return };
     if cx.checks_all_keys() && !is_all {
-        for (name, at, profiles) in left_out {
-            cx.understood(format!("services.{}", shorten(name)), *at);
+        for Skipped { kind, name, at, profiles } in left_out {
+            cx.understood(format!("{kind}s.{}", shorten(name)), *at);
             let profiles = profiles.join("` nor `");
-            cx.remark(*at, format!("this service is skipped: its profile `{profiles}` is not active"));
+            cx.remark(*at, format!("this {kind} is skipped: its profile `{profiles}` is not active"));
         }
         return;
     }
-    let shown = left_out.iter().take(SHOWN).map(|(name, _, profiles)| format!("{name} ({})", profiles.join(", ")));
+    let shown =
+        left_out.iter().take(SHOWN).map(|Skipped { name, profiles, .. }| format!("{name} ({})", profiles.join(", ")));
     let mut names = shown.collect::<Vec<_>>().join(", ");
     if left_out.len() > SHOWN {
         names.push_str(&format!(", and {} more", left_out.len() - SHOWN));

@@ -19,7 +19,7 @@ use crate::context::Context;
 use key_places::KeyPlaces;
 
 /// Top-level sections whose keys are user-chosen names.
-const SECTIONS: [&str; 5] = ["services", "volumes", "networks", "configs", "secrets"];
+const SECTIONS: [&str; 6] = ["services", "jobs", "volumes", "networks", "configs", "secrets"];
 
 /// How Wherry treats a manifest key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

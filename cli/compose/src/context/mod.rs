@@ -51,6 +51,8 @@ pub struct Context<'a> {
     pub relative_paths: BTreeSet<String>,
     /// The cluster's name of each `external` config and secret that a service uses.
     pub external: BTreeMap<(BlobKind, String), String>,
+    /// The path of each job that labels define, and where they are.
+    pub implied: BTreeMap<String, Mark>,
 }
 
 /// Sort rank for messages about other files, such as env files: after all manifest files.
@@ -73,6 +75,7 @@ impl<'a> Context<'a> {
             replaced: Vec::new(),
             relative_paths: BTreeSet::new(),
             external: BTreeMap::new(),
+            implied: BTreeMap::new(),
         }
     }
 

@@ -110,6 +110,19 @@ impl Context<'_> {
         self.word(field, "a duration", |s| words::duration_ms(&s.text))
     }
 
+    /// A duration that is not 0.
+    pub fn timeout_ms(&mut self, field: &Field<'_>) -> Option<u64> {
+        self.word(field, "a duration above 0", |s| match words::duration_ms(&s.text)? {
+            0 => Err("write a longer one, or remove it".to_owned()),
+            ms => Ok(ms),
+        })
+    }
+
+    /// A whole number from 0 to `max`.
+    pub fn count(&mut self, field: &Field<'_>, max: u32) -> Option<u32> {
+        self.whole(field, 0, max.into())?.try_into().ok()
+    }
+
     pub fn permission_bits(&mut self, field: &Field<'_>) -> Option<u32> {
         self.word(field, "permission bits", |s| words::mode(&s.text, s.kind() == ScalarKind::Number))
     }

@@ -19,6 +19,8 @@ use crate::context::{Context, Field, Fields};
 pub struct Deploy {
     pub replicas: u32,
     pub mode: ServiceMode,
+    /// Where `mode` names one of Swarm's job modes.
+    pub job_mode_at: Option<Mark>,
     pub limits: Limits,
     pub reservations: Reservations,
     /// Devices allocated by a Docker device driver, such as GPUs.
@@ -42,7 +44,7 @@ pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
     {
         let count = keys.take("replicas");
         written = count.as_ref().and_then(|f| replicas(cx, f));
-        deploy.mode = mode(cx, &mut keys);
+        mode(cx, &mut keys, &mut deploy);
         if deploy.mode == ServiceMode::Global {
             for field in count.iter().chain(&scale) {
                 let message =
@@ -56,7 +58,8 @@ pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
         deploy.placement =
             keys.take("placement").map(|f| placement::placement(cx, &f, deploy.mode)).unwrap_or_default();
         deploy.labels = keys.take("labels").map(|f| cx.labels(&f)).unwrap_or_default();
-        deploy.restart = keys.take("restart_policy").and_then(|f| restart::policy(cx, &f));
+        deploy.restart =
+            keys.take("restart_policy").and_then(|f| restart::policy(cx, &f, deploy.job_mode_at.is_some()));
         deploy.endpoint_mode = endpoint_mode(cx, &mut keys);
         deploy.updates = update::updates(cx, &mut keys);
         keys.finish(cx, keys::DEPLOY);
@@ -75,21 +78,22 @@ fn replicas(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u32> {
     u32::try_from(cx.whole(field, 0, REPLICAS_MAX.into())?).ok()
 }
 
-fn mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> ServiceMode {
-    let Some(field) = keys.take("mode") else { return ServiceMode::Replicated };
+fn mode(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) {
+    let Some(field) = keys.take("mode") else { return };
     match cx.text(&field) {
-        Some("global") => return ServiceMode::Global,
+        Some("global") => deploy.mode = ServiceMode::Global,
         Some("replicated") | None => {}
         Some(job @ ("global-job" | "replicated-job")) => {
-            let message = format!("`{}: {job}` is not supported yet", field.path);
-            cx.problem(field.at, message, "write `restart: \"no\"`: a service that ends with 0 is complete");
+            let meaning = "a service that runs to completion, and again only when it changes";
+            cx.notice(field.at, format!("`{}: {job}` means {meaning}", field.path));
+            deploy.mode = if job == "global-job" { ServiceMode::Global } else { ServiceMode::Replicated };
+            deploy.job_mode_at = Some(field.at);
         }
         Some(other) => {
             let message = format!("`{}`: there is no mode `{}`", field.path, super::super::tree::shorten(other));
             cx.problem(field.at, message, "write replicated or global");
         }
     }
-    ServiceMode::Replicated
 }
 
 fn endpoint_mode(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> EndpointMode {

@@ -17,26 +17,31 @@ pub struct Extension<'a> {
     /// Rollout settings in addition to `update_config`.
     pub update: Option<Field<'a>>,
     pub failover: Failover,
+    pub ignores_scheduler_labels: bool,
     pub shared_storage: Option<Field<'a>>,
 }
 
 pub fn extension<'a>(cx: &mut Context<'_>, service: &mut Fields<'a>) -> Extension<'a> {
     let Some(field) = service.take("x-wherry") else { return Extension::default() };
     let Some(mut keys) = cx.map(&field) else { return Extension::default() };
-    let failover = Failover {
-        on_lost: keys.take("on_lost").and_then(|f| on_lost(cx, &f)),
-        lost_after_ms: keys.take("lost_after").and_then(|f| cx.duration_ms(&f)),
-    };
     let extension = Extension {
         health: keys.take("health"),
         http: keys.take("http"),
         drain: keys.take("drain"),
         update: keys.take("update"),
         shared_storage: keys.take("shared_storage"),
-        failover,
+        failover: failover(cx, &mut keys),
+        ignores_scheduler_labels: keys.take("scheduler_labels").and_then(|f| cx.boolean(&f)) == Some(false),
     };
     keys.finish(cx, keys::X_WHERRY);
     extension
+}
+
+pub fn failover(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Failover {
+    Failover {
+        on_lost: keys.take("on_lost").and_then(|f| on_lost(cx, &f)),
+        lost_after_ms: keys.take("lost_after").and_then(|f| cx.duration_ms(&f)),
+    }
 }
 
 fn on_lost(cx: &mut Context<'_>, field: &Field<'_>) -> Option<OnLost> {

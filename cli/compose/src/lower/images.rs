@@ -31,7 +31,8 @@ pub fn image<'a>(
         Some(text.to_owned())
     });
     if image.is_none() && build_field.is_none() {
-        cx.problem(keys.at, format!("the service `{name}` has neither `image` nor `build`"), "write `image: NAME:TAG`");
+        let kind = if keys.path.starts_with("jobs.") { "job" } else { "service" };
+        cx.problem(keys.at, format!("the {kind} `{name}` has neither `image` nor `build`"), "write `image: NAME:TAG`");
     }
     let made = || declared.project.map(|project| format!("{project}-{}", name.in_dns())).unwrap_or_default();
     (written.unwrap_or_else(made), build_field)

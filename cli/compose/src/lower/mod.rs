@@ -5,6 +5,7 @@
 mod across;
 mod blobs;
 mod build;
+mod copies;
 mod depends;
 mod deploy;
 mod devices;
@@ -14,6 +15,7 @@ mod health;
 mod hooks;
 mod images;
 mod isolation;
+mod job;
 mod kernel;
 pub mod keys;
 mod model;
@@ -26,7 +28,9 @@ mod pre_start;
 pub mod proxy_labels;
 mod restart;
 mod routes;
+mod scheduler_labels;
 mod service;
+mod triggers;
 mod update;
 mod volume_specs;
 mod volumes;
@@ -59,6 +63,7 @@ pub fn lower(root: &Node, cx: &mut Context<'_>, project: Option<&ProjectName>) -
     refuse_extension(&mut top, cx);
     let sections = Sections {
         services: top.take("services"),
+        jobs: top.take("jobs"),
         volumes: top.take("volumes"),
         networks: top.take("networks"),
         configs: top.take("configs"),
@@ -71,6 +76,7 @@ pub fn lower(root: &Node, cx: &mut Context<'_>, project: Option<&ProjectName>) -
 
 struct Sections<'a> {
     services: Option<Field<'a>>,
+    jobs: Option<Field<'a>>,
     volumes: Option<Field<'a>>,
     networks: Option<Field<'a>>,
     configs: Option<Field<'a>>,
@@ -90,7 +96,7 @@ fn lower_sections(
     origins.extend(blobs::declared(cx, sections.secrets.as_ref(), BlobKind::Secret));
     let declared = Declared {
         project,
-        services: names_in(sections.services.as_ref()),
+        services: &names_in(sections.services.as_ref()) | &names_in(sections.jobs.as_ref()),
         containers: container_names(sections.services.as_ref()),
         volumes: names_in(sections.volumes.as_ref()),
         networks: names_in(sections.networks.as_ref()),
@@ -101,52 +107,73 @@ fn lower_sections(
         origins: &origins,
         network_settings,
     };
-    let at = sections.services.as_ref().map_or(root.at, |field| field.at);
-    let mut services = match &sections.services {
-        Some(field) => all_services(cx, field, &declared),
-        None => {
-            let message = if is_listed { "`services` has no entries" } else { "there is no `services` in this file" };
-            cx.problem(at, message, "write `services:` with at least one service below it");
-            Vec::new()
-        }
-    };
+    if declared.services.is_empty() && cx.left_out.is_empty() {
+        refuse_empty(cx, sections.services.as_ref(), is_listed, root);
+    }
+    let mut services = services_and_jobs(cx, sections, &declared);
     proxy_labels::add_routes(cx, &mut services, sections.services.as_ref());
     volumes_from::apply(cx, &mut services);
     volumes_from::wait_for_links(&mut services);
     pre_start::add(cx, &mut services);
+    scheduler_labels::add_jobs(cx, &mut services, sections.services.as_ref(), &declared, &volumes);
+    job::check_dependents(cx, &mut services);
+    job::check_volumes(cx, &services, sections.jobs.as_ref());
     across::check(cx, &mut services);
     networks::check_links(cx, &services);
     networks::check_ipv6_addresses(cx, &services);
     let blobs = blobs::contents(cx, &services, &origins);
+    let copies = copies::policies(cx, sections.volumes.as_ref(), &services, &declared);
     let builds = services.iter_mut().filter_map(|s| Some((s.name.clone(), s.build.take()?))).collect();
     let services: BTreeMap<_, _> = services.into_iter().map(|s| (s.name, s.spec)).collect();
     let used = services.values().flat_map(|s| s.networks.iter().cloned());
     let networks = declared.networks.iter().map(|name| (*name).to_owned()).chain(used).collect();
-    Some((
-        ProjectSpec { name: project?.clone(), services, volumes, networks, directories: BTreeMap::new() },
-        blobs,
-        builds,
-    ))
+    let spec =
+        ProjectSpec { name: project?.clone(), services, volumes, networks, directories: BTreeMap::new(), copies };
+    copies::check(cx, sections.volumes.as_ref(), &spec);
+    Some((spec, blobs, builds))
 }
 
-fn all_services(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> Vec<Service> {
-    let Some(entries) = cx.map(field) else { return Vec::new() };
-    let count = entries.all().count();
-    if count == 0 && cx.left_out.is_empty() {
-        cx.problem(field.at, "`services` has no entries", "write at least one service below it");
+fn refuse_empty(cx: &mut Context<'_>, services: Option<&Field<'_>>, is_listed: bool, root: &Node) {
+    match services {
+        Some(field) if matches!(field.node.value, Value::Map(_)) => {
+            cx.problem(field.at, "`services` has no entries", "write at least one service below it");
+        }
+        Some(_) => {}
+        None => {
+            let message = if is_listed { "`services` has no entries" } else { "there is no `services` in this file" };
+            cx.problem(root.at, message, "write `services:` with at least one service below it");
+        }
     }
-    if count > SERVICES_PER_PROJECT_MAX {
-        let message = format!("{count} services in one project, at most {SERVICES_PER_PROJECT_MAX} are allowed");
-        cx.problem(field.at, message, "split it into several projects");
+}
+
+fn services_and_jobs(cx: &mut Context<'_>, sections: &Sections<'_>, declared: &Declared<'_>) -> Vec<Service> {
+    let [services, jobs] = [&sections.services, &sections.jobs].map(|section| cx.map(section.as_ref()?));
+    let count = declared.services.len();
+    if let Some(section) = services.as_ref().or(jobs.as_ref()).filter(|_| count > SERVICES_PER_PROJECT_MAX) {
+        let what = if jobs.is_some() { "services and jobs" } else { "services" };
+        let message = format!("{count} {what} in one project, at most {SERVICES_PER_PROJECT_MAX} are allowed");
+        cx.problem(section.at, message, "split it into several projects");
         return Vec::new();
     }
-    let mut services = Vec::with_capacity(count);
-    for (name, field) in entries.all() {
+    let mut all = Vec::with_capacity(count);
+    for (name, field) in services.iter().flat_map(Fields::all) {
         cx.notices.about(Some(name));
-        services.extend(service::service(cx, name, &field, declared));
+        all.extend(service::service(cx, name, &field, declared));
+    }
+    for (name, field) in jobs.iter().flat_map(Fields::all) {
+        cx.notices.about(Some(name));
+        if services.as_ref().is_some_and(|services| services.has(name)) {
+            cx.problem(
+                field.at,
+                format!("`{}` is the name of a service and of a job", shorten(name)),
+                "rename one of them",
+            );
+        } else {
+            all.extend(job::job(cx, name, &field, declared));
+        }
     }
     cx.notices.about(None);
-    services
+    all
 }
 
 fn names_in<'a>(field: Option<&Field<'a>>) -> BTreeSet<&'a str> {

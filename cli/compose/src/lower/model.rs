@@ -13,7 +13,7 @@ use super::super::tree::Mark;
 /// What the top level declares, for the services to refer to.
 pub struct Declared<'a> {
     pub project: Option<&'a ProjectName>,
-    /// All names under `services:`, including invalid services.
+    /// All names under `services:` and `jobs:`, including invalid ones.
     pub services: BTreeSet<&'a str>,
     /// The service that has each `container_name`.
     pub containers: BTreeMap<&'a str, &'a str>,
@@ -60,6 +60,29 @@ pub struct Service {
     pub pre_start: Vec<Step>,
     /// Static IP addresses that the manifest requests.
     pub addresses: Vec<FixedAddress>,
+    /// `x-wherry.scheduler_labels: false`.
+    pub ignores_scheduler_labels: bool,
+}
+
+impl Service {
+    /// One that the manifest does not list, but implies at `at`.
+    pub fn implied(name: ServiceName, at: Mark, spec: ServiceSpec, build: Option<BuildSpec>) -> Self {
+        Service {
+            name,
+            at,
+            dependencies: spec.depends_on.keys().map(|name| (name.clone(), at)).collect(),
+            spec,
+            build,
+            ports: Vec::new(),
+            restart_at: Some(at),
+            container_name_at: None,
+            volumes_from: Vec::new(),
+            linked: Vec::new(),
+            pre_start: Vec::new(),
+            addresses: Vec::new(),
+            ignores_scheduler_labels: false,
+        }
+    }
 }
 
 /// A `pre_start` step: an init container that must complete before the service starts.

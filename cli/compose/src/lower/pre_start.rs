@@ -47,20 +47,8 @@ pub fn add(cx: &mut Context<'_>, services: &mut Vec<Service>) {
             }
             let build = service.build.clone().filter(|_| step.image.is_none());
             last = Some((name.clone(), step.at));
-            added.push(Service {
-                name,
-                at: step.at,
-                spec: spec(&service.spec, &step, depends_on),
-                build,
-                ports: Vec::new(),
-                dependencies,
-                restart_at: Some(step.at),
-                container_name_at: None,
-                volumes_from: Vec::new(),
-                linked: Vec::new(),
-                pre_start: Vec::new(),
-                addresses: Vec::new(),
-            });
+            let spec = spec(&service.spec, &step, depends_on);
+            added.push(Service { dependencies, ..Service::implied(name, step.at, spec, build) });
         }
         if let Some((name, at)) = last {
             service.spec.depends_on.insert(name.clone(), completed());

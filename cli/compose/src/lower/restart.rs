@@ -14,13 +14,16 @@ pub fn restart(
     cx: &mut Context<'_>,
     service: &mut Fields<'_>,
     by_deploy: Option<(RestartPolicy, Mark)>,
+    job_mode_at: Option<Mark>,
 ) -> Option<(RestartPolicy, Mark)> {
+    let winner = if by_deploy.is_some() { "deploy.restart_policy" } else { "deploy.mode" };
+    let by_deploy = by_deploy.or(job_mode_at.map(|at| (RestartPolicy::OnFailure { max: 0 }, at)));
     let written = service.take_filled("restart");
     let own = written.as_ref().map(|field| (short(cx, field).unwrap_or_default(), field.at));
     if let (Some(field), Some((by_deploy, _)), Some((own, _))) = (&written, &by_deploy, &own)
         && by_deploy != own
     {
-        cx.notice(field.at, format!("`{}` has no effect beside `deploy.restart_policy`", field.path));
+        cx.notice(field.at, format!("`{}` has no effect beside `{winner}`", field.path));
     }
     by_deploy.or(own)
 }
@@ -47,8 +50,8 @@ fn short(cx: &mut Context<'_>, field: &Field<'_>) -> Option<RestartPolicy> {
     }
 }
 
-/// Lowers `deploy.restart_policy`. Its condition is `any` by default.
-pub fn policy(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(RestartPolicy, Mark)> {
+/// Lowers `deploy.restart_policy`. Its condition is `any` by default, which in Swarm's job modes means `on-failure`.
+pub fn policy(cx: &mut Context<'_>, field: &Field<'_>, is_job: bool) -> Option<(RestartPolicy, Mark)> {
     let mut keys = cx.map(field)?;
     let condition = keys.take("condition");
     let attempts = keys.take("max_attempts");
@@ -71,6 +74,7 @@ pub fn policy(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(RestartPolicy,
     let policy = match condition {
         "none" | "no" => RestartPolicy::No,
         "on-failure" => return Some((RestartPolicy::OnFailure { max: max.unwrap_or(0) }, field.at)),
+        "any" | "always" | "unless-stopped" if is_job => RestartPolicy::OnFailure { max: max.unwrap_or(0) },
         "any" | "always" => RestartPolicy::Always,
         "unless-stopped" => RestartPolicy::UnlessStopped {},
         _ => {

@@ -48,7 +48,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
     }
     let drain_ms = own.drain.and_then(|f| cx.duration_ms(&f));
     let depends_on = depends::depends_on(cx, &mut keys, declared);
-    let restart = restart::restart(cx, &mut keys, deploy.restart);
+    let restart = restart::restart(cx, &mut keys, deploy.restart, deploy.job_mode_at);
     let container_name_at = keys.take_filled("container_name").map(|f| f.at);
     naming::external_links(cx, &mut keys);
     let volumes_from = volumes_from::volumes_from(cx, &mut keys, declared);
@@ -79,6 +79,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         failover: own.failover,
         shared_storage: Default::default(),
         routes: Vec::new(),
+        job: None,
         links: naming::links(cx, &mut keys, declared, &mut linked),
         connectivity: Some(Connectivity { endpoint_mode: deploy.endpoint_mode, networks: joined.settings }),
         networks: joined.names.keys().cloned().collect(),
@@ -104,6 +105,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         linked,
         pre_start,
         addresses: joined.addresses,
+        ignores_scheduler_labels: own.ignores_scheduler_labels,
     };
     network_mode::lower(cx, &mut keys, declared, &mut service);
     keys.finish(cx, keys::SERVICE);

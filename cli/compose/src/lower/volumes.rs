@@ -118,10 +118,15 @@ pub fn comparable(target: &str) -> String {
     target.trim_end_matches('/').to_owned()
 }
 
-/// Whether `target` is a valid mount path in the container; reports an error if not.
-pub fn check_target(cx: &mut Context<'_>, field: &Field<'_>, target: &str) -> bool {
+/// Whether `target` is a valid mount path in the container.
+pub fn is_target(target: &str) -> bool {
     let parts_good = !target.split('/').any(|part| part == "..") && !target.contains(['\0', '\n']);
-    let is_good = target.starts_with('/') && parts_good && !comparable(target).is_empty();
+    target.starts_with('/') && parts_good && !comparable(target).is_empty()
+}
+
+/// Like `is_target`, and reports an error if it is not.
+pub fn check_target(cx: &mut Context<'_>, field: &Field<'_>, target: &str) -> bool {
+    let is_good = is_target(target);
     if !is_good {
         let message =
             format!("`{}`: the target `{}` is not an absolute path inside the container", field.path, shorten(target));

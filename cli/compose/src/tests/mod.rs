@@ -5,11 +5,14 @@ mod assembled;
 mod between;
 mod bounds;
 mod canonical;
+mod copies;
 mod honoured;
+mod jobs;
 mod middleware_files;
 mod papers;
 mod places;
 mod refused;
+mod scheduler_labels;
 mod schema;
 mod usual_file;
 mod variables;
@@ -95,4 +98,20 @@ fn shown(problems: &[Problem]) -> String {
 
 fn notices(loaded: &Loaded) -> String {
     loaded.notices.iter().map(|n| format!("{n}\n")).collect()
+}
+
+fn service<'a>(loaded: &'a Loaded, name: &str) -> &'a ServiceSpec {
+    loaded.spec.services.get(&name.parse().expect("a name")).unwrap_or_else(|| panic!("no {name}\n{}", notices(loaded)))
+}
+
+/// Texts that are merged in their order.
+fn texts(texts: &[&str]) -> LoadOptions {
+    let input = |(n, text): (usize, &&str)| Input::Text { name: format!("{n}.yaml"), bytes: (*text).into() };
+    LoadOptions {
+        inputs: texts.iter().enumerate().map(input).collect(),
+        profiles: Vec::new(),
+        project_name: None,
+        env: world().env,
+        working_dir: "/home/me/shop".into(),
+    }
 }

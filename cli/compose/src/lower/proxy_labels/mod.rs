@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto_model::route::rule::Rule;
 use proto_model::route::{Entrypoints, FEWER_PATTERNS, IMPORT_MIDDLEWARES, Route, is_label_proxy, memory_of};
 
-use super::super::tree::{Mark, Node, Value};
+use super::super::tree::{Mark, Node};
 use super::model::Service;
 use super::routes::known_ports;
 use crate::context::{Context, Field};
@@ -49,9 +49,11 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
     let mut labelled = Vec::new();
     for service in &*services {
         let mut labels = labels_of(cx, service, section);
+        let of_job = service.spec.job.is_some().then(|| "a job takes no requests".to_owned());
         let left = own_proxy.as_ref().map(|proxy| format!("the project runs its own proxy, `{proxy}`"));
-        let left =
-            left.or_else(|| (!service.spec.routes.is_empty()).then(|| "the service has `x-wherry.http`".to_owned()));
+        let left = left
+            .or(of_job)
+            .or_else(|| (!service.spec.routes.is_empty()).then(|| "the service has `x-wherry.http`".to_owned()));
         if let (Some(why), Some(at)) = (left, labels.iter().map(|label| label.at).min()) {
             cx.remark(at, format!("the gateway makes no routes from these labels: {why}"));
             labels.clear();
@@ -135,8 +137,12 @@ fn labels_of(cx: &mut Context<'_>, service: &Service, section: Option<&Field<'_>
         for (key, value) in
             map.iter().filter(|(key, _)| if path == "environment" { is_variable(key) } else { is_label(key) })
         {
-            let node = || [service.name.as_str()].into_iter().chain(path.split('.')).try_fold(section?.node, child);
-            let at = marks.get_or_insert_with(|| node().map(marks_of).unwrap_or_default()).get(key.as_str()).copied();
+            let node =
+                || [service.name.as_str()].into_iter().chain(path.split('.')).try_fold(section?.node, Node::child);
+            let at = marks
+                .get_or_insert_with(|| node().map(Node::name_marks).unwrap_or_default())
+                .get(key.as_str())
+                .copied();
             if let Some(at) = at {
                 cx.understood(format!("services.{}.{path}.{:.160}", service.name, key.escape_debug().to_string()), at);
             }
@@ -144,21 +150,4 @@ fn labels_of(cx: &mut Context<'_>, service: &Service, section: Option<&Field<'_>
         }
     }
     labels
-}
-
-fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
-    let Value::Map(entries) = &node.value else { return None };
-    entries.iter().find(|entry| entry.key == key).map(|entry| &entry.value)
-}
-
-/// Where each name of a map, or of a list of `NAME=value`, is written.
-fn marks_of(node: &Node) -> BTreeMap<&str, Mark> {
-    match &node.value {
-        Value::Map(entries) => entries.iter().map(|entry| (entry.key.as_str(), entry.at)).collect(),
-        Value::List(items) => BTreeMap::from_iter(items.iter().filter_map(|item| match &item.value {
-            Value::Scalar(scalar) => Some((scalar.text.split('=').next()?, item.at)),
-            _ => None,
-        })),
-        _ => BTreeMap::new(),
-    }
 }

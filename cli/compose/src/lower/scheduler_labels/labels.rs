@@ -1,0 +1,139 @@
+//! The labels that define one job, read the way that both schedulers read them, and their verdicts.
+
+use std::collections::BTreeMap;
+
+use proto_model::spec::{Concurrency, Cron, JobSchedule, JobSpec};
+use proto_schedule::Schedule;
+
+use crate::context::Context;
+use crate::tree::{Mark, shorten};
+
+pub const OPT_OUT: &str =
+    "if that scheduler runs elsewhere, write `x-wherry: {scheduler_labels: false}` in this service";
+
+pub struct Label {
+    /// Without the scheduler's prefix.
+    pub key: String,
+    pub value: String,
+    pub at: Mark,
+}
+
+/// Why labels do not become a job.
+pub struct Refusal {
+    pub at: Mark,
+    pub why: String,
+}
+
+/// The labels of one job, by the last part of their names.
+pub struct Options<'a> {
+    unread: BTreeMap<&'a str, &'a Label>,
+    marks: Vec<Mark>,
+    /// Where the job is reported: at its schedule, if it has one.
+    pub at: Mark,
+}
+
+impl Label {
+    pub fn refusal(&self, why: &str) -> Refusal {
+        let option = shorten(self.key.rsplit('.').next().unwrap_or_default());
+        Refusal { at: self.at, why: format!("its label `{option}` {why}") }
+    }
+
+    pub fn text_of_form(&self, is_good: impl Fn(&str) -> bool) -> Result<String, Refusal> {
+        if is_good(&self.value) { Ok(self.value.clone()) } else { Err(self.refusal("has an invalid value")) }
+    }
+
+    /// A JSON array of strings, or else one value.
+    pub fn values(&self) -> Result<Vec<String>, Refusal> {
+        if !self.value.trim_start().starts_with('[') {
+            return Ok(vec![self.value.clone()]);
+        }
+        serde_json::from_str(&self.value).map_err(|_| self.refusal("is not a JSON array of strings"))
+    }
+}
+
+/// As Go's `ParseBool`.
+pub fn is_true(text: &str) -> bool {
+    matches!(text, "1" | "t" | "T" | "true" | "True" | "TRUE")
+}
+
+impl<'a> Options<'a> {
+    pub fn new(unread: BTreeMap<&'a str, &'a Label>, service_at: Mark) -> Self {
+        let marks: Vec<Mark> = unread.values().map(|label| label.at).collect();
+        let at = unread.get("schedule").map(|label| label.at).or(marks.iter().min().copied()).unwrap_or(service_at);
+        Options { unread, marks, at }
+    }
+
+    /// An empty label counts as absent.
+    pub fn take(&mut self, option: &str) -> Option<&'a Label> {
+        self.unread.remove(option).filter(|label| !label.value.trim().is_empty())
+    }
+
+    pub fn require(&mut self, option: &str) -> Result<&'a Label, Refusal> {
+        self.take(option).ok_or_else(|| self.refusal(format!("it has no label `{option}`")))
+    }
+
+    pub fn flag(&mut self, option: &str) -> Result<bool, Refusal> {
+        let Some(label) = self.take(option) else { return Ok(false) };
+        match label.value.as_str() {
+            text if is_true(text) => Ok(true),
+            "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
+            _ => Err(label.refusal("is neither true nor false")),
+        }
+    }
+
+    /// Accepts the options that `is_meant` picks, and says why they have no effect.
+    pub fn ignore(&mut self, cx: &mut Context<'_>, is_meant: impl Fn(&str) -> bool, why: &str) {
+        for (option, label) in self.unread.iter().filter(|(option, _)| is_meant(option)) {
+            cx.notice(label.at, format!("the label `{}` has no effect: {why}", shorten(option)));
+        }
+        self.unread.retain(|option, _| !is_meant(option));
+    }
+
+    /// A job with the schedule of these labels. `no_overlap` is the option that forbids overlapping runs.
+    pub fn job(&mut self, no_overlap: &str) -> Result<(JobSpec, Cron), Refusal> {
+        let cron = cron(self.require("schedule")?)?;
+        let concurrency = if self.flag(no_overlap)? { Concurrency::Forbid } else { Concurrency::Allow };
+        // Neither scheduler makes up for a time that it has missed.
+        let schedules = vec![JobSchedule { cron: cron.clone(), concurrency, skips_missed: true }];
+        Ok((JobSpec { schedules, ..JobSpec::default() }, cron))
+    }
+
+    /// An unknown option may change what the job does, so the job must not run without it.
+    pub fn finish(&self) -> Result<(), Refusal> {
+        self.unread.values().next().map_or(Ok(()), |label| Err(label.refusal("is not supported")))
+    }
+
+    pub fn refusal(&self, why: impl Into<String>) -> Refusal {
+        Refusal { at: self.at, why: why.into() }
+    }
+
+    /// Warns once; `ctl check` also marks the job's other labels.
+    pub fn warn(&self, cx: &mut Context<'_>, job: &str, Refusal { at, why }: Refusal) {
+        cx.notice(at, format!("`{job}` will not run on its schedule: {why}; write it under `jobs:` instead"));
+        if cx.checks_all_keys() {
+            for other in self.marks.iter().filter(|other| **other != at) {
+                cx.notice(*other, format!("this label has no effect: `{job}` is not scheduled"));
+            }
+        }
+    }
+}
+
+/// Reads an expression of the Go library robfig/cron, which may begin with its time zone.
+fn cron(label: &Label) -> Result<Cron, Refusal> {
+    let mut fields: Vec<String> = label.value.split_whitespace().map(str::to_owned).collect();
+    let timezone = fields.first().and_then(|first| first.strip_prefix("CRON_TZ=").or(first.strip_prefix("TZ=")));
+    let timezone = timezone.map(str::to_owned);
+    fields.drain(..usize::from(timezone.is_some()));
+    let is_restricted = |field: &str| !matches!(field, "*" | "?" | "*/1");
+    if let [_, _, .., day, _, weekday] = &mut fields[..]
+        && is_restricted(day)
+        && is_restricted(weekday)
+    {
+        // There, either day field may match even if one is `*/2`. In Debian's cron, that takes a range.
+        (*day, *weekday) = (day.replace("*/", "1-31/"), weekday.replace("*/", "0-6/"));
+    }
+    let cron = Cron { expression: fields.join(" "), timezone: timezone.unwrap_or_default() };
+    Schedule::parse(&cron.expression, &cron.timezone)
+        .map_err(|error| label.refusal(&format!("is invalid ({error})")))?;
+    Ok(cron)
+}
