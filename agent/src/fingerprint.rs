@@ -23,6 +23,9 @@ pub struct Advertised {
     pub wireguard_key: Option<WireguardKey>,
     /// A server runs on this host.
     pub is_server_host: bool,
+    /// The volumes are real, so they can be copied.
+    pub can_copy: bool,
+    pub has_restic: bool,
     pub routes: Vec<Cidr>,
     pub other_addresses: Vec<Ipv4Addr>,
 }
@@ -64,6 +67,8 @@ fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<St
     features.extend([FEATURE_PREPARE, FEATURE_OVERLAY, FEATURE_VOLUMES].map(str::to_owned));
     features.extend(advertised.encrypt.then(|| FEATURE_ENCRYPT.to_owned()));
     features.extend(advertised.is_server_host.then(|| FEATURE_SERVER_HOST.to_owned()));
+    features.extend(advertised.can_copy.then(|| proto::node::FEATURE_COPIES.to_owned()));
+    features.extend(advertised.has_restic.then(|| proto::node::FEATURE_RESTIC.to_owned()));
     features
 }
 

@@ -7,6 +7,7 @@ pub mod artifacts;
 pub mod clock;
 mod conditions;
 mod config;
+mod copies;
 mod data_watch;
 pub mod dataplane;
 pub mod doctor;

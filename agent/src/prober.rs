@@ -1,7 +1,8 @@
 //! Runs the health checks of running containers and sends the results to the worker.
 //!
 //! `engine::health` evaluates them. A check that times out counts as failed. If Docker cannot run a check, no result is
-//! sent, because that says nothing about the container.
+//! sent, because that says nothing about the container. A check that fails while containers are paused for the copy of
+//! a volume is repeated.
 
 use proto::spec::{HealthCheck, Hook, Probe};
 use std::net::{IpAddr, SocketAddr};
@@ -46,7 +47,12 @@ pub async fn run(runtime: Arc<dyn ContainerRuntime>, target: Target, deliver: im
     loop {
         let begun_ms = age_ms();
         let is_early = !ever_passed && pace.is_early(begun_ms);
-        match ask(&*runtime, &target, is_early).await {
+        let attempt = || ask(&*runtime, &target, is_early);
+        let asked = match runtime.access() {
+            Some(access) => access.pauses().repeat(attempt, |asked| matches!(asked, Ok(Err(_)))).await,
+            None => attempt().await,
+        };
+        match asked {
             Ok(answer) => {
                 let passed = answer.is_ok();
                 if let Some(counts) = pace.ended(check, begun_ms, age_ms(), passed) {

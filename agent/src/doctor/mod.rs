@@ -16,6 +16,7 @@ use proto::node::FEATURE_NO_MEMORY_CGROUP;
 use proto::overlay::VXLAN_PORT;
 use tokio::time::timeout;
 
+use crate::copies::restic::Program;
 use crate::host_checks::disk_problem;
 use crate::runtime::{ContainerRuntime, EngineInfo};
 use crate::self_test::has_ufw;
@@ -37,7 +38,8 @@ pub async fn check(runtime: &dyn ContainerRuntime, plan: &HostPlan<'_>) -> Vec<F
     };
     let (firewalld, tar) =
         (output_of(&["firewall-cmd", "--list-all"], within), output_of(&["tar", "--version"], within));
-    let (engine, nftables, firewalld, tar) = tokio::join!(engine, nftables(), firewalld, tar);
+    let (engine, nftables, firewalld, tar, restic) =
+        tokio::join!(engine, nftables(), firewalld, tar, Box::pin(restic(within)));
     let firewall = match firewalld {
         Some(zone) => firewall::of_firewalld(&zone, plan),
         None if has_ufw() => {
@@ -54,7 +56,17 @@ pub async fn check(runtime: &dyn ContainerRuntime, plan: &HostPlan<'_>) -> Vec<F
             Finding::new("tar", Level::Warning, "GNU tar is missing, so volumes cannot be backed up or moved");
         findings.push(with_package(missing, "tar"));
     }
+    findings.extend(restic);
     findings
+}
+
+async fn restic(within: Duration) -> Option<Finding> {
+    let why = timeout(within, Program::find()).await.ok()?.err()?;
+    let finding = Finding::new("restic", Level::Warning, format!("{why}, so this host cannot use backup targets"));
+    Some(match Program::file() {
+        Some(_) => finding.remedy("install restic 0.14 or later from https://restic.net"),
+        None => with_package(finding, "restic"),
+    })
 }
 
 fn system() -> Finding {

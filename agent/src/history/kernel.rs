@@ -74,7 +74,7 @@ pub fn of_node(root: &Path) -> Option<UsageSample> {
 }
 
 /// The container's own cgroup, also if its first process has moved into one below. `controller` is empty for v2.
-fn group(groups: &str, controller: &str, container: &str) -> Option<PathBuf> {
+pub fn group(groups: &str, controller: &str, container: &str) -> Option<PathBuf> {
     let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"));
     let (_, path) = lines.find(|(controllers, _)| controllers.split(',').any(|name| name == controller))?;
     let own = Path::new(path).ancestors().filter(|path| path.to_string_lossy().contains(container)).last()?;

@@ -30,9 +30,12 @@ impl NodeHistory {
         };
         let service = Some((&task.service).into());
         let log = v1::PreviousLog { service, slot: task.slot.0, task: task.task.0, lines: Some(lines), cut };
+        // All runs of a job share its space.
+        let name = task.service.service.to_string();
+        let group = format!("{}/{}", task.service.project, name.rsplit_once("-run-").map_or(&*name, |(job, _)| job));
         // The removal does not wait for the disk.
         drop(self.with_store(move |store| {
-            store.put(RecordKind::Logs, proto::peer::now_ms(), log.task, log.encode_to_vec())
+            store.put_in_group(RecordKind::Logs, proto::peer::now_ms(), log.task, &group, log.encode_to_vec())
         }));
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Nothing depends on it. It is bounded by size, and begins anew if it cannot be read.
 
-mod kernel;
+pub(crate) mod kernel;
 mod logs;
 mod store;
 mod usage;

@@ -1,5 +1,8 @@
 //! Records by time in sled, the oldest pushed out. Opens at first use. All calls block.
+//!
+//! When space runs out, the largest service of the largest project loses its oldest record, so a rare job keeps its own.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -9,6 +12,12 @@ const KIND_MAX_BYTES: usize = 16 << 20;
 /// sled reuses its file, but promises no bound.
 const DISK_MAX_BYTES: u64 = 256 << 20;
 const DAY_MS: u64 = 86_400_000;
+/// Longer than the time between two runs of a monthly job.
+const LOGS_KEPT_MS: u64 = 35 * DAY_MS;
+/// What a record costs besides its value, which bounds the number of tiny ones.
+const RECORD_BYTES: usize = 256;
+/// A key begins with a time and an id. Its group follows.
+const GROUP_AT: usize = 16;
 /// Exists while the database is opened and read through. sled may abort on a damaged file; the next start sees this.
 const OPENING: &str = "opening";
 
@@ -30,8 +39,33 @@ pub struct HistoryStore {
 #[derive(Debug)]
 struct OpenStore {
     database: sled::Db,
-    /// By `RecordKind`, each with the size of its values.
-    trees: [(sled::Tree, usize); 2],
+    /// By `RecordKind`.
+    trees: [(sled::Tree, Sizes); 2],
+}
+
+/// Bytes by group.
+#[derive(Debug, Default)]
+struct Sizes(BTreeMap<Vec<u8>, usize>);
+
+impl Sizes {
+    fn add(&mut self, key: &[u8], value: &[u8]) {
+        *self.0.entry(group_of(key).to_vec()).or_default() += RECORD_BYTES + value.len();
+    }
+
+    fn subtract(&mut self, key: &[u8], value: &[u8]) {
+        if let Some((group, bytes)) = self.0.remove_entry(group_of(key)) {
+            let left = bytes.saturating_sub(RECORD_BYTES + value.len());
+            self.0.extend((left > 0).then_some((group, left)));
+        }
+    }
+
+    /// The group that must shrink, if all together exceed `max_bytes`.
+    fn largest_beyond(&self, max_bytes: usize) -> Option<Vec<u8>> {
+        let mut projects = BTreeMap::<_, usize>::new();
+        self.0.iter().for_each(|(group, bytes)| *projects.entry(project_of(group)).or_default() += bytes);
+        let (group, _) = self.0.iter().max_by_key(|(group, bytes)| (projects.get(project_of(group)), **bytes))?;
+        (projects.values().sum::<usize>() > max_bytes).then(|| group.clone())
+    }
 }
 
 impl HistoryStore {
@@ -41,15 +75,27 @@ impl HistoryStore {
 
     /// `id` tells records of one millisecond apart.
     pub fn put(&mut self, kind: RecordKind, at_ms: u64, id: u64, value: Vec<u8>) -> io::Result<()> {
+        self.put_in_group(kind, at_ms, id, "", value)
+    }
+
+    /// `group` is `PROJECT/SERVICE`.
+    pub fn put_in_group(
+        &mut self,
+        kind: RecordKind,
+        at_ms: u64,
+        id: u64,
+        group: &str,
+        value: Vec<u8>,
+    ) -> io::Result<()> {
         let max_bytes = self.max_bytes;
         let OpenStore { database, trees } = self.opened()?;
-        let (tree, bytes) = &mut trees[kind as usize];
-        *bytes += value.len();
-        *bytes -= tree.insert([at_ms.to_be_bytes(), id.to_be_bytes()].concat(), value)?.map_or(0, |old| old.len());
-        let oldest = at_ms.saturating_sub(if matches!(kind, RecordKind::Usage) { DAY_MS } else { 7 * DAY_MS });
-        while let Some((key, value)) = tree.first()?.filter(|(key, _)| *bytes > max_bytes || time_of(key) < oldest) {
-            tree.remove(key)?;
-            *bytes -= value.len();
+        let (tree, sizes) = &mut trees[kind as usize];
+        let key = [&at_ms.to_be_bytes(), &id.to_be_bytes(), group.as_bytes()].concat();
+        sizes.add(&key, &value);
+        tree.insert(&key, value)?.iter().for_each(|old| sizes.subtract(&key, old));
+        let oldest = at_ms.saturating_sub(if matches!(kind, RecordKind::Usage) { DAY_MS } else { LOGS_KEPT_MS });
+        while let Some(key) = next_to_remove(tree, oldest, sizes.largest_beyond(max_bytes))? {
+            tree.remove(&key)?.iter().for_each(|old| sizes.subtract(&key, old));
         }
         database.flush()?;
         match database.size_on_disk() {
@@ -98,13 +144,32 @@ impl HistoryStore {
         let database = config.flush_every_ms(None).open()?;
         let tree = |name| {
             let tree = database.open_tree(name)?;
-            let bytes = tree.iter().values().map(|value| Ok(value?.len())).sum::<io::Result<usize>>()?;
-            io::Result::Ok((tree, bytes))
+            let mut sizes = Sizes::default();
+            tree.iter().try_for_each(|record| record.map(|(key, value)| sizes.add(&key, &value)))?;
+            io::Result::Ok((tree, sizes))
         };
         let trees = [tree("usage")?, tree("logs")?];
         fs::remove_file(self.dir.join(OPENING))?;
         Ok(OpenStore { database, trees })
     }
+}
+
+fn next_to_remove(tree: &sled::Tree, oldest_ms: u64, too_large: Option<Vec<u8>>) -> io::Result<Option<sled::IVec>> {
+    for key in tree.iter().keys().take(if too_large.is_some() { usize::MAX } else { 1 }) {
+        let key = key?;
+        if time_of(&key) < oldest_ms || too_large.as_deref() == Some(group_of(&key)) {
+            return Ok(Some(key));
+        }
+    }
+    Ok(None)
+}
+
+fn group_of(key: &[u8]) -> &[u8] {
+    key.get(GROUP_AT..).unwrap_or_default()
+}
+
+fn project_of(group: &[u8]) -> &[u8] {
+    group.split(|byte| *byte == b'/').next().unwrap_or_default()
 }
 
 fn time_of(key: &[u8]) -> u64 {
@@ -128,6 +193,21 @@ mod tests {
         assert_eq!(times(&mut store, RecordKind::Usage), [5, DAY_MS + 2]);
         assert_eq!(times(&mut store, RecordKind::Logs), [198, 199, 200]);
         assert_eq!(store.loss_since(0), None);
+    }
+
+    #[test]
+    fn a_rare_log_outlasts_frequent_ones_for_35_days() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = HistoryStore { max_bytes: 20_000, ..HistoryStore::new(dir.path().join("history")) };
+        let mut oldest_after = |at, group: &str, bytes| {
+            store.put_in_group(RecordKind::Logs, at, 0, group, vec![1; bytes]).unwrap();
+            times(&mut store, RecordKind::Logs)[0]
+        };
+        oldest_after(1, "shop/nightly", 2_000);
+        (2..30).for_each(|at| assert_eq!(oldest_after(at, "shop/often", 1_000), 1));
+        (30..60).for_each(|at| assert_eq!(oldest_after(at, &format!("chatty/{at}"), 1_000), 1));
+        assert_eq!(oldest_after(35 * DAY_MS, "shop/often", 1), 1);
+        assert_eq!(oldest_after(36 * DAY_MS, "shop/often", 1), 35 * DAY_MS);
     }
 
     #[test]

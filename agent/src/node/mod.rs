@@ -31,7 +31,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
 use crate::config::{AgentError, Config};
+use crate::copies::{self, Copies};
 use crate::files::{BlobSource, Files};
+use crate::fingerprint::Advertised;
 use crate::halt::stop_all;
 use crate::history::{NodeHistory, Sampler};
 use crate::images::garbage_collection;
@@ -97,6 +99,7 @@ async fn run_with(
     stop: CancellationToken,
 ) -> Result<(), AgentError> {
     let ledger = Arc::new(Ledger::open(&config.data_dir)?);
+    copies::thaw_leftovers(&config.data_dir);
     let id = ledger.node_id()?;
     let _fence = Fence::of(&config.data_dir).watch();
     let set = ledger.assignments()?.whole().map(Arc::new);
@@ -123,13 +126,14 @@ async fn run_with(
     tasks.spawn("data watch", crate::data_watch::run(Arc::clone(&node.runtime), node.sets.clone(), inventory_tx));
     let (status_tx, status) = watch::channel("it is connecting".to_owned());
     tasks.spawn("session file", status_file::keep(config.data_dir.clone(), status));
+    let advertised = node.advertise_copies(network.advertised, &mut tasks).await;
     let session = Session {
         status: status_tx,
         tasks_to_hand_over: config.shutdown.tasks_left.clone(),
         link: node.link.clone(),
         node: id,
         labels: config.labels,
-        advertised: network.advertised,
+        advertised,
         dataplane: network.status,
         deregistrations: deregistrations_tx,
         servers: node.ledger.servers()?,
@@ -225,11 +229,14 @@ impl Node {
     fn start_streams(&self, config: &Config, tasks: &mut Tasks) -> (NodeHistory, mpsc::UnboundedSender<StreamRequest>) {
         let history = self.runtime.access().map(|_| NodeHistory::of(&config.data_dir)).unwrap_or_default();
         let sampler = Sampler { history: history.clone(), sets: self.sets.clone(), views: self.views.clone() };
+        let copies = Copies::default();
         if self.mode == Mode::Host {
             tasks.spawn("usage sampler", sampler.clone().run());
+            tokio::spawn(copies.clone().remove_leftovers(Arc::clone(&self.runtime), self.id));
         }
         let streams = Streams {
             sampler,
+            copies,
             data_dir: config.data_dir.clone(),
             wireguard_port: config.advertised.wireguard_port,
             runtime: Arc::clone(&self.runtime),
@@ -240,6 +247,19 @@ impl Node {
         let (requests_tx, requests) = mpsc::unbounded_channel();
         tasks.spawn_graceful("streams", |stop| streams.run(requests, stop));
         (history, requests_tx)
+    }
+
+    async fn advertise_copies(
+        &self,
+        plain: watch::Receiver<Advertised>,
+        tasks: &mut Tasks,
+    ) -> watch::Receiver<Advertised> {
+        if self.runtime.access().is_none() {
+            return plain;
+        }
+        let (advertised, keep) = copies::features::advertise(plain).await;
+        tasks.spawn("restic watch", keep);
+        advertised
     }
 
     fn start_image_collection(&self, config: &Config, tasks: &mut Tasks) {

@@ -10,6 +10,7 @@ use std::io;
 use tokio::io::AsyncWrite;
 
 use super::RuntimeError;
+use super::pauses::Pauses;
 
 pub type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
@@ -32,6 +33,16 @@ pub enum PathKind {
     Directory,
     /// A symbolic link, with the absolute path in the container that it finally leads to.
     Link(String),
+}
+
+/// A container that mounts a volume, and runs or has run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeUser {
+    pub id: String,
+    /// `None` unless it runs or is paused.
+    pub pid: Option<i64>,
+    pub started_at: String,
+    pub can_write: bool,
 }
 
 #[async_trait]
@@ -61,6 +72,9 @@ pub trait ContainerAccess: Send + Sync {
 
     /// Where the files of a plain local volume are, whether a container runs with it or not.
     async fn plain_volume_dir(&self, name: &str) -> Result<Option<std::path::PathBuf>, RuntimeError>;
+    /// Our own and foreign containers that mount one of these volumes, by its name or by a path in its directory.
+    async fn volume_users(&self, volumes: &[(String, std::path::PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError>;
+    fn pauses(&self) -> &Pauses;
     /// Renames the containers of a Docker Compose project, switches their restart policy off, and stops them,
     /// dependants first. May be repeated.
     async fn retire_compose(

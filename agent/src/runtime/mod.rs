@@ -7,6 +7,7 @@ pub mod access;
 pub mod docker;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
+pub mod pauses;
 pub mod translate;
 
 use async_trait::async_trait;

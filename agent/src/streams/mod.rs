@@ -6,6 +6,7 @@
 mod artifacts;
 mod copy;
 mod measure;
+mod mirror;
 mod port_forward;
 mod process;
 mod take_over;
@@ -26,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
+use crate::copies::{Copies, CopyError};
 use crate::doctor;
 use crate::history::Sampler;
 use crate::link::Link;
@@ -47,6 +49,7 @@ pub struct Streams {
     pub runtime: Arc<dyn ContainerRuntime>,
     pub link: Link,
     pub sampler: Sampler,
+    pub(crate) copies: Copies,
     pub data_dir: std::path::PathBuf,
     pub wireguard_port: Option<u16>,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
@@ -66,6 +69,16 @@ enum StreamError {
     Runtime(#[from] RuntimeError),
     #[error(transparent)]
     Io(#[from] std::io::Error),
+}
+
+impl From<CopyError> for StreamError {
+    fn from(error: CopyError) -> StreamError {
+        match error {
+            CopyError::Runtime(error) => StreamError::Runtime(error),
+            CopyError::Io(error) => StreamError::Io(error),
+            other => problem(other.to_string()),
+        }
+    }
 }
 
 struct Inputs(Streaming<v1::StreamInput>);
@@ -138,6 +151,8 @@ impl Streams {
                 outputs.while_open(copy::write(&target()?, &copy.path, inputs, outputs)).await?
             }
             Some(Action::CopyOut(copy)) => outputs.while_open(copy::read(&target()?, &copy, outputs)).await?,
+            Some(Action::Mirror(action)) => self.mirror(action, inputs, outputs).await?,
+            Some(Action::CopyVolume(copy)) if copy.live => self.read_live(copy, inputs, outputs).await?,
             Some(Action::CopyVolume(copy)) => {
                 let node = self.sets.borrow().as_ref().map(|set| set.node).ok_or(StreamError::Closed)?;
                 outputs.while_open(volume::copy(&self.runtime, node, &copy, inputs, outputs)).await?;

@@ -9,11 +9,10 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use proto::id::NodeId;
 use proto::streams::{CHUNK_BYTES, Input, Output};
-use proto::{label, v1};
-use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
+use proto::v1;
 use sha2::{Digest, Sha256};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -23,23 +22,10 @@ use tokio::task::spawn_blocking;
 use tokio_util::io::ReaderStream;
 
 use super::{Inputs, Outputs, StreamError, problem, volume_archive};
-use crate::runtime::access::ContainerAccess;
+use crate::copies::swap::{Incoming, previous_name, put_in_place, sync};
 use crate::runtime::{ContainerRuntime, RuntimeError};
 
 const MESSAGE_MAX_CHARS: usize = 1024;
-
-/// The volume that an archive is unpacked into, removed when this is dropped.
-struct Incoming {
-    runtime: Arc<dyn ContainerRuntime>,
-    name: String,
-}
-
-impl Drop for Incoming {
-    fn drop(&mut self) {
-        let (runtime, name) = (Arc::clone(&self.runtime), std::mem::take(&mut self.name));
-        tokio::spawn(async move { runtime.remove_volume(&name).await });
-    }
-}
 
 pub(super) async fn copy(
     runtime: &Arc<dyn ContainerRuntime>,
@@ -62,44 +48,21 @@ pub(super) async fn copy(
     if !matches!(present, Err(RuntimeError::NotFound { .. })) {
         present?;
     }
-    let incoming =
-        Incoming { runtime: Arc::clone(runtime), name: format!("{name}.incoming-{}", proto::peer::now_ms()) };
-    let unpacked =
-        access.volume_dir(&incoming.name, Some(&[(label::INCOMING.into(), node.to_string())].into())).await?;
+    let incoming = Incoming::create(runtime, node, name).await?;
     outputs.send(Output::Ready(v1::StreamReady::default())).await?;
-    unpack(&unpacked, inputs).await?;
-    match put_in_place(access, copy, &unpacked).await? {
-        Some(previous) => outputs.send(Output::Data(previous.into())).await,
-        None => Ok(()),
+    unpack(&incoming.dir, inputs).await?;
+    let previous = previous_name(name);
+    match put_in_place(runtime, &incoming.dir, name, &copy.labels, &previous).await? {
+        true => outputs.send(Output::Data(previous.into())).await,
+        false => Ok(()),
     }
 }
 
-/// Returns the name of the volume that has the previous content, if there was any.
-async fn put_in_place(
-    access: &dyn ContainerAccess,
-    copy: &v1::CopyVolumeAction,
-    unpacked: &Path,
-) -> Result<Option<String>, StreamError> {
-    let exchange = |a: &Path, b: &Path| renameat_with(CWD, a, CWD, b, RenameFlags::EXCHANGE).map_err(io::Error::from);
-    let is_empty = |dir: &Path| std::fs::read_dir(dir).map(|mut entries| entries.next().is_none());
-    let name = &copy.docker_name;
-    // Fails if a container has started with the volume meanwhile.
-    let dir = access.volume_dir(name, Some(&copy.labels)).await?;
-    if is_empty(&dir)? {
-        exchange(unpacked, &dir)?;
-        return Ok(sync(dir).await.map(|()| None)?);
-    }
-    let previous = format!("{name}.previous-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));
-    let mut labels = copy.labels.clone();
-    labels.insert(label::PREVIOUS_OF.to_owned(), name.clone());
-    let kept = access.volume_dir(&previous, Some(&labels)).await?;
-    if !is_empty(&kept)? {
-        return Err(problem(format!("volume `{previous}` exists already; try again")));
-    }
-    // In this order the previous content is never in the volume that gets removed.
-    exchange(unpacked, &kept)?;
-    exchange(&kept, &dir)?;
-    Ok(sync(dir).await.map(|()| Some(previous))?)
+/// Sends a directory that nothing writes to.
+pub(super) async fn read_copy(dir: &Path, outputs: &Outputs) -> Result<(), StreamError> {
+    outputs.send(Output::Ready(v1::StreamReady::default())).await?;
+    let hash = pack(dir, outputs).await?;
+    outputs.send(Output::Data(volume_archive::end_mark(hash).into())).await
 }
 
 /// Sends all but the end mark, and returns the hash for it.
@@ -169,8 +132,4 @@ async fn finish(mut tar: Child) -> Result<(), StreamError> {
         (status, None) if status.success() => Ok(()),
         (status, None) => Err(problem(format!("{said} ({status})"))),
     }
-}
-
-async fn sync(dir: PathBuf) -> io::Result<()> {
-    spawn_blocking(move || Ok(syncfs(std::fs::File::open(dir)?)?)).await?
 }

@@ -17,7 +17,10 @@ use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::io::ReaderStream;
 
-use super::super::access::{AttachedProcess, ByteStream, ContainerAccess, PathKind, ProcessControl, ProcessOutput};
+use super::super::access::{
+    AttachedProcess, ByteStream, ContainerAccess, PathKind, ProcessControl, ProcessOutput, VolumeUser,
+};
+use super::super::pauses::Pauses;
 use super::super::{RuntimeError, translate};
 use super::exec::{EXEC, ended};
 use super::failure::Object;
@@ -125,6 +128,14 @@ impl ContainerAccess for DockerRuntime {
     async fn plain_volume_dir(&self, name: &str) -> Result<Option<std::path::PathBuf>, RuntimeError> {
         let volume = self.volume(name).await?.filter(crate::runtime::translate::inventory::is_plain);
         Ok(volume.map(|volume| volume.mountpoint.into()))
+    }
+
+    async fn volume_users(&self, volumes: &[(String, std::path::PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError> {
+        self.users_of(volumes).await
+    }
+
+    fn pauses(&self) -> &Pauses {
+        &self.shared.pauses
     }
 
     async fn retire_compose(

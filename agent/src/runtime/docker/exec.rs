@@ -4,7 +4,7 @@
 //! grandchild may keep the pipe open. On timeout the command and its descendants are killed before the call returns.
 //! This continues even if the caller is cancelled, so no process leaks.
 
-use super::super::{ExecOutcome, RuntimeError};
+use super::super::{ExecOutcome, RuntimeError, pauses};
 use super::failure::{Object, one_line};
 use super::{DockerRuntime, process, within};
 use bollard::container::LogOutput;
@@ -49,7 +49,10 @@ impl DockerRuntime {
         timeout_ms: u64,
     ) -> Result<ExecOutcome, RuntimeError> {
         let (me, container_id) = (self.clone(), container_id.to_owned());
-        let run = tokio::spawn(async move { me.exec_run(&container_id, command, timeout_ms).await });
+        let run = tokio::spawn(async move {
+            let attempt = || me.exec_run(&container_id, command.clone(), timeout_ms);
+            me.shared.pauses.repeat(attempt, was_paused).await
+        });
         run.await.unwrap_or_else(|error| Err(RuntimeError::Refused { call: EXEC, cause: error.to_string() }))
     }
 
@@ -158,6 +161,11 @@ impl DockerRuntime {
         })
         .await
     }
+}
+
+/// The command was never started, so even a hook can be repeated.
+fn was_paused(ran: &Result<ExecOutcome, RuntimeError>) -> bool {
+    ran.as_ref().is_ok_and(|ran| ran.exit_code != 0 && pauses::is_refusal(&ran.output))
 }
 
 /// Docker reports its own failure to start an exec as output with code 126 or 127; this turns that into `Err`. A

@@ -117,6 +117,7 @@ struct Shared {
     stalled_paths: Mutex<BTreeSet<String>>,
     /// Containers that an operator is attached to.
     attached: tokio::sync::watch::Sender<BTreeSet<String>>,
+    pauses: super::pauses::Pauses,
 }
 
 impl DockerRuntime {
@@ -159,6 +160,7 @@ impl DockerRuntime {
                 volume_changes: Default::default(),
                 stalled_paths: Mutex::default(),
                 attached: Default::default(),
+                pauses: Default::default(),
             }),
         }
     }

@@ -1,7 +1,7 @@
 //! Lists the named volumes, and finds a volume's directory on the host, for copying it.
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bollard::models::VolumeCreateRequest;
 use bollard::query_parameters::ListVolumesOptions;
@@ -13,6 +13,7 @@ use super::super::translate::inventory::is_plain;
 use super::DockerRuntime;
 use super::failure::Object;
 use crate::runtime::RuntimeError;
+use crate::runtime::access::VolumeUser;
 use bollard::models::Volume;
 use proto::inventory::is_generated_name;
 use proto::revision::Wall;
@@ -43,7 +44,7 @@ impl DockerRuntime {
             if volume.labels.get(label::INCOMING) == Some(&node) && begun.is_some_and(|begun| begun < before) {
                 self.volume_gone(&volume.name).await?;
             } else {
-                homes.extend(std::path::Path::new(&volume.mountpoint).parent().map(PathBuf::from));
+                homes.extend(Path::new(&volume.mountpoint).parent().map(PathBuf::from));
             }
         }
         let clear = move || {
@@ -65,6 +66,27 @@ impl DockerRuntime {
             (volume.name, if is_ours { volume.labels.into_iter().collect() } else { BTreeMap::new() })
         });
         Ok(named.collect())
+    }
+
+    pub(super) async fn users_of(&self, volumes: &[(String, PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError> {
+        let mut users = Vec::new();
+        // The list lags behind a container that is starting, so the state comes from an inspect.
+        for listed in self.listed(HashMap::new()).await? {
+            let mut mounts = listed.mounts.unwrap_or_default();
+            mounts.retain(|mount| {
+                volumes.iter().any(|(name, dir)| mount.name == *name || Path::new(&mount.source).starts_with(dir))
+            });
+            let Some(can_write) = mounts.iter().map(|mount| mount.writable).max() else { continue };
+            let state = match self.look_at(&listed.id, self.deadlines().look).await {
+                Err(RuntimeError::NotFound { .. }) => continue,
+                other => other?.state,
+            };
+            if state.status != "created" {
+                let pid = Some(state.pid).filter(|pid| *pid > 0);
+                users.push(VolumeUser { id: listed.id, pid, started_at: state.started_at, can_write });
+            }
+        }
+        Ok(users)
     }
 
     pub(super) async fn idle_volume_dir(

@@ -1,0 +1,144 @@
+//! Makes a mirror's copies the content of volumes.
+//!
+//! # Guarantees
+//! Before anything moves, a journal records the identity of each new directory. It travels from the mirror through the
+//! `previous` volume to its target, so a repeat finds it in one of these places and goes on from there, or fails.
+
+use proto::id::NodeId;
+use proto::v1::{InstallStep, TargetVolume};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::step::{CopyError, Result, problem};
+use super::storage::{Mirror, WholeCopy, check_file_name, load, save};
+use super::swap::{self, DirectoryId, Incoming, Volumes};
+
+/// The names of `previous` volumes differ by the second.
+const NEXT_NAME_AFTER: Duration = Duration::from_millis(250);
+
+#[derive(Serialize, Deserialize)]
+struct Journal {
+    dir: PathBuf,
+    generation: u64,
+    /// By the directory's name in the mirror.
+    moves: BTreeMap<String, Move>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Move {
+    original: DirectoryId,
+    /// The original, or its duplicate on the volumes' file system.
+    new: DirectoryId,
+    previous: String,
+}
+
+struct Install<'a> {
+    volumes: &'a dyn Volumes,
+    node: NodeId,
+    mirror: &'a Mirror,
+    journal: Journal,
+}
+
+/// Returns the volumes that keep previous content. It cannot be cancelled.
+pub async fn install(volumes: &dyn Volumes, node: NodeId, mirror: &Mirror, step: &InstallStep) -> Result<Vec<String>> {
+    check_names(&step.volumes)?;
+    let (WholeCopy { dir, generation }, moves) = match load(mirror.install_journal()).await? {
+        Some(Journal { dir, generation, moves }) => (WholeCopy { dir, generation }.at_least(step.generation)?, moves),
+        None => (mirror.whole_copy(step.generation).await?, BTreeMap::new()),
+    };
+    let mut install = Install { volumes, node, mirror, journal: Journal { dir, generation, moves } };
+    let (mut planned, mut previous) = (Vec::new(), Vec::new());
+    for target in &step.volumes {
+        planned.push((target, install.plan(target).await?));
+    }
+    save(mirror.install_journal(), &install.journal).await?;
+    for (target, planned) in planned {
+        install.finish(target, &planned).await?;
+        previous.extend(volumes.find(&planned.previous).await?.map(|_| planned.previous));
+    }
+    Ok(previous)
+}
+
+fn check_names(targets: &[TargetVolume]) -> Result<()> {
+    let (mut sources, mut names) = (BTreeSet::new(), BTreeSet::new());
+    for TargetVolume { from, docker_name, .. } in targets {
+        check_file_name(from).and(check_file_name(docker_name))?;
+        if !sources.insert(from) || !names.insert(docker_name) {
+            return Err(problem(format!("`{from}` or `{docker_name}` is named twice; name each volume once")));
+        }
+    }
+    Ok(())
+}
+
+impl Install<'_> {
+    /// Checks that the move can be made, and changes nothing on disk.
+    async fn plan(&mut self, target: &TargetVolume) -> Result<Move> {
+        let TargetVolume { from, docker_name: name, labels } = target;
+        let planned = match self.journal.moves.get(from) {
+            Some(planned) => planned.clone(),
+            None => {
+                let original = DirectoryId::of(&self.journal.dir.join(from))
+                    .ok_or_else(|| problem(format!("this node's copy lacks volume `{from}`; make a new copy")))?;
+                Move { original, new: original, previous: self.unused_previous_name(name).await? }
+            }
+        };
+        if self.volumes.find(name).await?.is_some_and(|dir| DirectoryId::of(&dir) != Some(planned.new)) {
+            self.volumes.open_idle(name, labels).await?;
+        }
+        self.journal.moves.insert(from.clone(), planned.clone());
+        Ok(planned)
+    }
+
+    async fn unused_previous_name(&self, name: &str) -> Result<String> {
+        loop {
+            let previous = swap::previous_name(name);
+            if self.volumes.find(&previous).await?.is_none() {
+                return Ok(previous);
+            }
+            tokio::time::sleep(NEXT_NAME_AFTER).await;
+        }
+    }
+
+    async fn finish(&mut self, target: &TargetVolume, planned: &Move) -> Result<()> {
+        let TargetVolume { from, docker_name: name, labels } = target;
+        let is_new = |dir: &PathBuf| DirectoryId::of(dir) == Some(planned.new);
+        if let Some(dir) = self.volumes.find(name).await?.filter(is_new) {
+            return swap::sync(dir).await;
+        }
+        if let Some(kept) = self.volumes.find(&planned.previous).await?.filter(is_new) {
+            swap::exchange(&kept, &self.volumes.open_idle(name, labels).await?)?;
+            return swap::sync(kept).await;
+        }
+        let source = self.journal.dir.join(from);
+        if DirectoryId::of(&source) != Some(planned.original) {
+            return Err(problem(format!(
+                "this node's copy is used up, and is not in volume `{name}`; make a new copy"
+            )));
+        }
+        match swap::put_in_place(self.volumes, &source, name, labels, &planned.previous).await {
+            Err(CopyError::Io(error)) if error.kind() == ErrorKind::CrossesDevices => {
+                self.finish_by_copying(&source, target, planned).await
+            }
+            other => other.map(drop),
+        }
+    }
+
+    /// For hosts whose volumes have a file system of their own.
+    async fn finish_by_copying(&mut self, source: &Path, target: &TargetVolume, planned: &Move) -> Result<()> {
+        let TargetVolume { from, docker_name: name, labels } = target;
+        let incoming = Incoming::create(self.volumes, self.node, name).await?;
+        let mut cp = tokio::process::Command::new("cp");
+        let copied = cp.arg("-aT").args([source, &incoming.dir]).env("LC_ALL", "C").kill_on_drop(true).output().await?;
+        let new = DirectoryId::of(&incoming.dir).filter(|_| copied.status.success()).ok_or_else(|| {
+            let said = String::from_utf8_lossy(&copied.stderr);
+            problem(format!("cannot fill volume `{name}`: {}", said.lines().next().unwrap_or("cp was killed")))
+        })?;
+        swap::sync(incoming.dir.clone()).await?;
+        self.journal.moves.insert(from.clone(), Move { new, ..planned.clone() });
+        save(self.mirror.install_journal(), &self.journal).await?;
+        swap::put_in_place(self.volumes, &incoming.dir, name, labels, &planned.previous).await.map(drop)
+    }
+}

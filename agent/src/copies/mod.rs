@@ -1,0 +1,98 @@
+//! The node's side of standby copies, moves and backups: the steps of `mirror.proto`.
+//!
+//! The leader decides everything, and asks for each step on a stream. The crate `agent_mirror` copies the blocks.
+//! Called by `streams`.
+
+mod capture;
+mod direct;
+pub mod features;
+mod freezer;
+mod hooks;
+mod install;
+pub mod restic;
+mod step;
+mod storage;
+pub mod swap;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod writers;
+
+use proto::id::NodeId;
+use proto::v1::mirror_action::Step;
+use proto::v1::{CaptureStep, MirrorAction, MirrorResult};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::runtime::ContainerRuntime;
+pub use freezer::thaw_leftovers;
+pub use step::{CopyError, LeaderStream, StepContext};
+use step::{Result, blocking, problem};
+use storage::{Mirror, Purpose, Storage, Turns};
+
+#[derive(Debug, Clone, Default)]
+pub struct Copies {
+    turns: Turns,
+}
+
+/// Has a directory for each volume, and is deleted when it is dropped.
+#[derive(Debug)]
+pub struct TemporaryCopy {
+    pub dir: PathBuf,
+    _mirror: Mirror,
+}
+
+impl Copies {
+    /// Must be awaited to its end; `context.cancel` ends it early.
+    pub async fn perform(
+        self,
+        context: StepContext,
+        action: MirrorAction,
+        leader: LeaderStream,
+    ) -> Result<MirrorResult> {
+        let MirrorAction { mirror: name, owner, step } = action;
+        let (node, cancel) = (context.identity.node, &context.cancel);
+        let storage = self.storage(&*context.runtime, node).await?;
+        let purpose = if matches!(step, Some(Step::Receive(_))) { Purpose::Receive } else { Purpose::Other };
+        let claim = || async {
+            let mirror = storage.open(&name, purpose, cancel).await?;
+            mirror.claim(&owner).await.map(|()| mirror)
+        };
+        match step.ok_or_else(|| problem("the node's agent is too old for this; upgrade it"))? {
+            Step::Capture(step) => capture::capture(&context, &claim().await?, &step).await,
+            Step::Send(step) => capture::send(&context, &claim().await?, step, leader).await,
+            Step::Receive(_) => capture::receive(&context, &claim().await?, leader).await,
+            Step::Install(step) => {
+                let mirror = storage.open(&name, Purpose::Install, cancel).await?;
+                let previous = install::install(&context.runtime, node, &mirror, &step).await?;
+                Ok(MirrorResult { previous, ..MirrorResult::default() })
+            }
+            Step::Sweep(step) => {
+                blocking(move || storage.sweep(Some(&owner), &step.keep)).await.map(|()| MirrorResult::default())
+            }
+            Step::Restic(step) => Box::pin(restic::perform(&storage, &name, &owner, step, leader.inputs, cancel)).await,
+        }
+    }
+
+    /// Like `perform`, for a capture that is needed only once.
+    pub async fn capture_temporarily(self, context: StepContext, step: CaptureStep) -> Result<TemporaryCopy> {
+        let mirror = self.storage(&*context.runtime, context.identity.node).await?.temporary().await?;
+        for warning in capture::capture(&context, &mirror, &step).await?.warnings {
+            tracing::warn!("{warning}");
+        }
+        Ok(TemporaryCopy { dir: mirror.whole_copy(step.generation).await?.dir, _mirror: mirror })
+    }
+
+    /// Removes the temporary mirrors of earlier agents. If that fails, the leader's next sweep does it.
+    pub async fn remove_leftovers(self, runtime: Arc<dyn ContainerRuntime>, node: NodeId) -> Result<()> {
+        let storage = self.storage(&*runtime, node).await?;
+        blocking(move || storage.sweep(None, &[])).await
+    }
+
+    async fn storage(&self, runtime: &dyn ContainerRuntime, node: NodeId) -> Result<Storage> {
+        let dir = runtime.data_dir().await.filter(|dir| dir.is_absolute() && dir.is_dir());
+        let dir =
+            dir.ok_or_else(|| problem("cannot find Docker's data directory; check that Docker runs on the node"))?;
+        Ok(Storage::new(&dir, node, self.turns.clone()))
+    }
+}

@@ -1,0 +1,112 @@
+//! Backups off the cluster, by the host's restic 0.14 or later. It only ever reads and writes mirrors, never volumes.
+
+mod process;
+mod program;
+mod snapshots;
+
+use proto::streams::Input;
+use proto::v1::restic_step::Command;
+use proto::v1::{MirrorResult, ResticRestore, ResticStep};
+use std::path::Path;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+use super::step::{CopyError, Result, problem, unless_cancelled};
+use super::storage::{Mirror, Purpose, Storage, check_file_name, create_dir, save};
+use super::swap::{DirectoryId, sync};
+use process::{NO_BUCKET, Options, Restic};
+pub use program::Program;
+use snapshots::{exclusive, quick};
+
+const SPARSE_SINCE: (u32, u32) = (0, 15);
+
+/// Only a restore and the backup of a mirror use `name`.
+pub(super) async fn perform(
+    storage: &Storage,
+    name: &str,
+    owner: &str,
+    step: ResticStep,
+    inputs: mpsc::Receiver<Input>,
+    cancel: &CancellationToken,
+) -> Result<MirrorResult> {
+    let restic = Restic::new(storage, step.repository.unwrap_or_default(), cancel).await?;
+    let mut result = MirrorResult::default();
+    match step.command.ok_or_else(|| problem("the node's agent is too old for this; upgrade it"))? {
+        Command::Init(_) => result.created = init(&restic).await?,
+        Command::List(_) => result.snapshots = snapshots::list(&restic).await?,
+        Command::Backup(backup) if backup.file_name.is_empty() => {
+            let mirror = storage.open(name, Purpose::Other, cancel).await?;
+            result = snapshots::backup(&restic, &mirror.whole_copy(backup.generation).await?.dir, &backup).await?;
+        }
+        Command::Backup(backup) => {
+            let temporary = storage.temporary().await?;
+            spool(inputs, &temporary.dir, &backup.file_name, cancel).await?;
+            result = snapshots::backup(&restic, &temporary.dir, &backup).await?;
+        }
+        Command::Restore(wanted) => {
+            let mirror = storage.open(name, Purpose::Other, cancel).await?;
+            mirror.claim(owner).await?;
+            restore(&restic, &mirror, &wanted).await?;
+        }
+        Command::Check(check) => {
+            restic.run(&["unlock"], quick()).await?;
+            restic.run(if check.read_data { &["check", "--read-data"] } else { &["check"] }, exclusive()).await?;
+        }
+    }
+    Ok(result)
+}
+
+/// Returns whether the repository is new.
+async fn init(restic: &Restic) -> Result<bool> {
+    let options = quick();
+    let Some(why) = restic.attempt(&["cat", "config", "--no-lock"], options).await?.failure else { return Ok(false) };
+    // restic 0.14 says the same of a storage that it cannot reach. Then `init` fails, and it never overwrites.
+    if !why.contains("unable to open config file") && !why.contains(NO_BUCKET) {
+        return Err(problem(why));
+    }
+    match restic.run(&["init"], options).await {
+        Err(_) if options.deadline.is_some_and(|deadline| !deadline.elapsed().is_zero()) => Err(problem(why)),
+        other => other.map(|_| true),
+    }
+}
+
+/// Writes the whole input to a file. Reading from a pipe, restic would take a cut stream for a complete one.
+async fn spool(mut inputs: mpsc::Receiver<Input>, dir: &Path, name: &str, cancel: &CancellationToken) -> Result<()> {
+    check_file_name(name)?;
+    let mut file = tokio::fs::File::options().write(true).create_new(true).mode(0o600).open(dir.join(name)).await?;
+    loop {
+        match unless_cancelled(cancel, inputs.recv()).await? {
+            Some(Input::Data(data)) if agent_mirror::spare_bytes(dir)? < data.len() as u64 => {
+                return Err(problem("the node's disk is nearly full; free some space"));
+            }
+            Some(Input::Data(data)) => file.write_all(&data).await?,
+            Some(Input::Eof(_)) => return Ok(file.flush().await?),
+            _ => return Err(CopyError::Cancelled),
+        }
+    }
+}
+
+async fn restore(restic: &Restic, mirror: &Mirror, wanted: &ResticRestore) -> Result<()> {
+    wanted.directories.iter().chain([&wanted.snapshot]).try_for_each(|name| check_file_name(name))?;
+    mirror.clear().await?;
+    if let Err(error) = download(restic, &mirror.restored(), wanted).await {
+        // If this fails too, a sweep removes the rest.
+        let _ = mirror.clear().await;
+        return Err(error);
+    }
+    save(mirror.restored_mark(), &wanted.generation).await
+}
+
+async fn download(restic: &Restic, dir: &Path, wanted: &ResticRestore) -> Result<()> {
+    create_dir(dir)?;
+    let includes = Vec::from_iter(wanted.directories.iter().map(|name| format!("--include=/{name}")));
+    let mut words = vec!["restore", &wanted.snapshot, "--no-lock", "--verify", "--target=."];
+    words.extend(includes.iter().map(String::as_str));
+    words.extend((restic.program.version >= SPARSE_SINCE).then_some("--sparse"));
+    restic.run(&words, Options { dir: Some(dir), fills_disk: true, ..Options::default() }).await?;
+    if let Some(name) = wanted.directories.iter().find(|name| DirectoryId::of(&dir.join(name)).is_none()) {
+        return Err(problem(format!("snapshot {:.8} has no volume `{name}`; choose another one", wanted.snapshot)));
+    }
+    sync(dir.to_owned()).await
+}

@@ -1,0 +1,147 @@
+//! Makes, lists and removes the snapshots of a repository.
+
+use proto::v1::{MirrorResult, ResticBackup, ResticSnapshot, Retention};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::Instant;
+
+use super::process::{Options, Outcome, Restic};
+use crate::copies::step::{Result, problem};
+
+const TAG: &str = "--tag=wherry";
+const LIST_MAX: usize = 5_000;
+/// Bounds the length of a command line. The next backup removes more.
+const FORGET_MAX: usize = 1_000;
+const QUICK_WITHIN: Duration = Duration::from_secs(38);
+/// Another node may be pruning. A lock that a dead host has left is stale after 30 minutes.
+const BACKUP_LOCK_PATIENCE: Duration = Duration::from_secs(900);
+const EXCLUSIVE_LOCK_PATIENCE: Duration = Duration::from_secs(60);
+/// Less than a day, so that each nightly backup prunes.
+const PRUNE_EVERY: Duration = Duration::from_secs(22 * 3600);
+
+#[derive(Deserialize)]
+struct Snapshot {
+    id: String,
+    time: String,
+    tags: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct Summary {
+    /// Abbreviated by restic 0.14.
+    snapshot_id: String,
+    #[serde(default)]
+    total_bytes_processed: u64,
+    #[serde(default)]
+    data_added: u64,
+}
+
+#[derive(Deserialize)]
+struct ForgetGroup {
+    remove: Option<Vec<Snapshot>>,
+}
+
+/// For commands that move little data, so that an unreachable storage is reported soon.
+pub fn quick() -> Options<'static> {
+    Options { deadline: Some(Instant::now() + QUICK_WITHIN), ..Options::default() }
+}
+
+pub async fn list(restic: &Restic) -> Result<Vec<ResticSnapshot>> {
+    find(restic, TAG, quick()).await
+}
+
+async fn find(restic: &Restic, filter: &str, options: Options<'_>) -> Result<Vec<ResticSnapshot>> {
+    let found: Option<Vec<Snapshot>> =
+        parse(&restic.run(&["snapshots", "--no-lock", "--json", filter], options).await?)?;
+    let mut found = Vec::from_iter(found.into_iter().flatten().map(|Snapshot { id, time, tags }| {
+        let at_unix_ms = time.parse().map_or(0, |at: jiff::Timestamp| at.as_millisecond().try_into().unwrap_or(0));
+        ResticSnapshot { id, at_unix_ms, tags: tags.unwrap_or_default() }
+    }));
+    found.sort_by_key(|snapshot| snapshot.at_unix_ms);
+    Ok(found.split_off(found.len().saturating_sub(LIST_MAX)))
+}
+
+/// Saves the entries of `dir` as the top level of a snapshot, and then applies the retention.
+pub async fn backup(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Result<MirrorResult> {
+    if backup.series.is_empty() || backup.tags.iter().any(|tag| tag.contains(',')) {
+        return Err(problem("a backup needs a series, and tags without commas"));
+    }
+    restic.run(&["unlock", "--cleanup-cache"], quick()).await?;
+    let summary = save(restic, dir, backup).await?;
+    let snapshots = find(restic, &summary.snapshot_id, Options::default()).await?;
+    let [made] = &snapshots[..] else { return Err(problem("the new snapshot is not in the repository; try again")) };
+    let removed = remove_old(restic, backup, &made.id).await;
+    let warnings = Vec::from_iter(removed.err().map(|why| format!("cannot remove old snapshots: {why}")));
+    let (bytes, sent_bytes) = (summary.total_bytes_processed, summary.data_added);
+    Ok(MirrorResult { snapshots, warnings, bytes, sent_bytes, ..MirrorResult::default() })
+}
+
+async fn save(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Result<Summary> {
+    let names = std::fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<Result<Vec<_>>>()?;
+    names.sort();
+    let mut words = vec!["backup", "--json", "--host", &backup.series, TAG];
+    words.extend(backup.tags.iter().filter(|tag| *tag != "wherry").flat_map(|tag| ["--tag", tag]));
+    words.push("--");
+    words.extend(names.iter().map(String::as_str));
+    let options = Options { dir: Some(dir), lock_patience: BACKUP_LOCK_PATIENCE, ..Options::default() };
+    let Outcome { output, failure } = restic.attempt(&words, options).await?;
+    let summary = parse::<Summary>(&output);
+    let Some(why) = failure else { return summary };
+    // With exit code 3, restic has saved a snapshot that lacks files. Nobody should restore that.
+    if let Ok(Summary { snapshot_id, .. }) = summary
+        && restic.run(&["forget", &snapshot_id], exclusive()).await.is_err()
+    {
+        return Err(problem(format!("{why}; do not restore the incomplete snapshot {snapshot_id:.8}")));
+    }
+    Err(problem(why))
+}
+
+pub fn exclusive() -> Options<'static> {
+    Options { lock_patience: EXCLUSIVE_LOCK_PATIENCE, ..Options::default() }
+}
+
+/// Asks first what the retention would remove: after a clock was wrong, that can be the snapshot just made.
+async fn remove_old(restic: &Restic, backup: &ResticBackup, made: &str) -> Result<()> {
+    let Some(keep) = backup.keep.filter(|keep| *keep != Retention::default()).map(keep_flags) else { return Ok(()) };
+    let mut words =
+        vec!["forget", "--dry-run", "--no-lock", "--json", "--host", &backup.series, TAG, "--group-by=host"];
+    words.extend(keep.iter().map(String::as_str));
+    let groups: Vec<ForgetGroup> = parse(&restic.run(&words, exclusive()).await?)?;
+    let old = Vec::from_iter(
+        groups
+            .iter()
+            .flat_map(|group| group.remove.iter().flatten())
+            .map(|one| &*one.id)
+            .filter(|id| *id != made)
+            .take(FORGET_MAX),
+    );
+    if old.is_empty() {
+        return Ok(());
+    }
+    restic.run(&[&["forget"], &old[..]].concat(), exclusive()).await?;
+    prune_if_due(restic).await
+}
+
+fn keep_flags(Retention { last, hourly, daily, weekly, monthly, yearly }: Retention) -> [String; 6] {
+    [("last", last), ("hourly", hourly), ("daily", daily), ("weekly", weekly), ("monthly", monthly), ("yearly", yearly)]
+        .map(|(period, count)| format!("--keep-{period}={count}"))
+}
+
+async fn prune_if_due(restic: &Restic) -> Result<()> {
+    let mark = restic.cache.join(format!("pruned-{}", proto::digest::short_hash(&restic.repository.location)));
+    let age = mark.metadata().and_then(|mark| mark.modified()).ok().and_then(|at| at.elapsed().ok());
+    if age.is_none_or(|age| age > PRUNE_EVERY) {
+        restic.run(&["prune"], exclusive()).await?;
+        tokio::fs::write(mark, "\n").await?;
+    }
+    Ok(())
+}
+
+/// The last line that is a `T`. Some versions print other lines too.
+fn parse<T: DeserializeOwned>(output: &[u8]) -> Result<T> {
+    let found = output.rsplit(|byte| *byte == b'\n').find_map(|line| serde_json::from_slice(line).ok());
+    found.ok_or_else(|| problem("cannot understand the output of this version of restic"))
+}

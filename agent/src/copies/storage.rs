@@ -1,0 +1,305 @@
+//! The directories of mirrors, and the turns that steps take on them.
+//!
+//! They are in Docker's directory, so that a rename makes a copy a volume, but no prune and no manifest reaches them.
+//! ```text
+//! wherry-copies/NODE/MIRROR/owner
+//!                           state/              the sender's
+//!                           copy/root/          the receiver's
+//!                           copy/restored/      or a snapshot's directories, which are whole once `restored.json` exists
+//!                           copy/install.json   the copy is used up
+//! ```
+//! `copy` is renamed before it is deleted, so that a half-deleted copy is never taken for a whole one.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::OwnedMutexGuard;
+use tokio_util::sync::CancellationToken;
+
+use super::step::{Result, blocking, problem, unless_cancelled};
+
+const NAME_MAX_BYTES: usize = 255;
+/// No name from the leader has a dot.
+const TEMPORARY: &str = "temporary.";
+const OWNER: &str = "owner";
+
+/// The mirrors that steps work on or wait for.
+#[derive(Debug, Clone, Default)]
+pub struct Turns(Arc<Mutex<BTreeMap<String, Queue>>>);
+
+#[derive(Debug, Default)]
+struct Queue {
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// Cancels the latest `receive`.
+    receive: Option<CancellationToken>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Storage {
+    dir: PathBuf,
+    turns: Turns,
+}
+
+/// A mirror that no other step works on. A temporary one is deleted when this is dropped.
+#[derive(Debug)]
+pub struct Mirror {
+    pub dir: PathBuf,
+    turn: Option<OwnedMutexGuard<()>>,
+    temporary_in: Option<Storage>,
+}
+
+/// A whole and consistent copy, with a directory for each volume.
+#[derive(Debug)]
+pub struct WholeCopy {
+    pub dir: PathBuf,
+    pub generation: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Receive,
+    Install,
+    Other,
+}
+
+impl Storage {
+    /// Creates nothing.
+    pub fn new(docker_dir: &Path, node: proto::id::NodeId, turns: Turns) -> Storage {
+        Storage { dir: docker_dir.join("wherry-copies").join(node.to_string()), turns }
+    }
+
+    pub fn restic_cache(&self) -> PathBuf {
+        self.dir.join("restic.cache")
+    }
+
+    fn queues(&self) -> MutexGuard<'_, BTreeMap<String, Queue>> {
+        let mut queues = self.turns.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|_, queue| Arc::strong_count(&queue.turn) > 1);
+        queues
+    }
+
+    /// Waits until earlier steps have ended.
+    pub async fn open(&self, name: &str, purpose: Purpose, cancel: &CancellationToken) -> Result<Mirror> {
+        if !is_mirror_name(name) {
+            return Err(problem(format!("`{name}` is not a mirror's name; use lower-case letters, digits and `-`")));
+        }
+        let turn = {
+            let mut queues = self.queues();
+            let queue = queues.entry(name.to_owned()).or_default();
+            if purpose != Purpose::Other {
+                // Its sender's host may be dead.
+                queue.receive.iter().for_each(CancellationToken::cancel);
+                queue.receive = (purpose == Purpose::Receive).then(|| cancel.clone());
+            }
+            Arc::clone(&queue.turn)
+        };
+        let turn = Some(unless_cancelled(cancel, turn.lock_owned()).await?);
+        Ok(Mirror { dir: self.dir.join(name), turn, temporary_in: None })
+    }
+
+    fn try_turn(&self, name: &str) -> Option<OwnedMutexGuard<()>> {
+        Arc::clone(&self.queues().entry(name.to_owned()).or_default().turn).try_lock_owned().ok()
+    }
+
+    pub async fn temporary(&self) -> Result<Mirror> {
+        let name = format!("{TEMPORARY}{:016x}", getrandom::u64().map_err(|error| problem(error.to_string()))?);
+        let mirror = Mirror { dir: self.dir.join(&name), turn: self.try_turn(&name), temporary_in: Some(self.clone()) };
+        blocking(|| create_dir(&mirror.dir).map(|()| mirror)).await
+    }
+
+    /// Deletes what temporary mirrors have left, and the mirrors of `owner` that are not in `keep`. Blocks.
+    pub fn sweep(&self, owner: Option<&str>, keep: &[String]) -> io::Result<()> {
+        let mut result = Ok(());
+        for entry in if_present(fs::read_dir(&self.dir))?.into_iter().flatten() {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            let Some(_turn) = self.try_turn(&name) else { continue };
+            let dir = self.dir.join(&name);
+            let is_owned = || fs::read_to_string(dir.join(OWNER)).is_ok_and(|written| Some(&*written) == owner);
+            if name.starts_with(TEMPORARY) || !keep.contains(&name) && is_owned() {
+                result = result.and(remove_mirror(&dir));
+            } else if is_mirror_name(&name) {
+                let _ = fs::remove_dir(&dir);
+            }
+        }
+        self.remove_if_empty();
+        result
+    }
+
+    fn remove_if_empty(&self) {
+        // While this is locked, no step begins to create its directory.
+        let queues = self.queues();
+        if queues.is_empty() {
+            let _ = self.dir.ancestors().take(2).try_for_each(fs::remove_dir);
+        }
+    }
+}
+
+impl Mirror {
+    pub fn state(&self) -> PathBuf {
+        self.dir.join("state")
+    }
+
+    pub fn root(&self) -> PathBuf {
+        self.dir.join("copy/root")
+    }
+
+    pub fn restored(&self) -> PathBuf {
+        self.dir.join("copy/restored")
+    }
+
+    /// Holds the generation.
+    pub fn restored_mark(&self) -> PathBuf {
+        self.dir.join("copy/restored.json")
+    }
+
+    pub fn install_journal(&self) -> PathBuf {
+        self.dir.join("copy/install.json")
+    }
+
+    /// Creates the directory, and records who writes to it.
+    pub async fn claim(&self, owner: &str) -> Result<()> {
+        let (dir, owner) = (self.dir.clone(), owner.to_owned());
+        blocking(move || {
+            if fs::read_to_string(dir.join(OWNER)).is_ok_and(|written| written == owner) {
+                return Ok(());
+            }
+            create_dir(&dir)?;
+            write_durably(&dir.join(OWNER), owner.as_bytes())?;
+            dir.ancestors().skip(1).take(3).try_for_each(sync_dir)
+        })
+        .await
+    }
+
+    /// Leaves an empty `copy`.
+    pub async fn clear(&self) -> Result<()> {
+        let dir = self.dir.clone();
+        blocking(move || {
+            remove_copy(&dir)?;
+            create_dir(&dir.join("copy"))?;
+            sync_dir(&dir)
+        })
+        .await
+    }
+
+    /// Starts afresh unless the receiver can build on what is there.
+    pub async fn prepare_to_receive(&self) -> Result<()> {
+        if self.install_journal().try_exists()? || !self.root().try_exists()? { self.clear().await } else { Ok(()) }
+    }
+
+    pub async fn whole_copy(&self, at_least: u64) -> Result<WholeCopy> {
+        if self.install_journal().try_exists()? {
+            return Err(problem("this node's copy has already become a volume; make a new copy"));
+        }
+        if let Some(generation) = load(self.restored_mark()).await? {
+            return WholeCopy { dir: self.restored(), generation }.at_least(at_least);
+        }
+        let root = self.root();
+        let stamp = blocking(move || if root.try_exists()? { agent_mirror::settle(&root) } else { Ok(None) }).await?;
+        let stamp = stamp.ok_or_else(|| problem("this node has no whole copy; make a new copy"))?;
+        if !stamp.is_consistent {
+            return Err(problem("this node's copy was made without a pause and is inconsistent; make a new copy"));
+        }
+        WholeCopy { dir: agent_mirror::data_dir(&self.root()), generation: stamp.generation }.at_least(at_least)
+    }
+}
+
+impl Drop for Mirror {
+    fn drop(&mut self) {
+        let Some(storage) = self.temporary_in.take() else { return };
+        let (dir, turn) = (self.dir.clone(), self.turn.take());
+        tokio::task::spawn_blocking(move || {
+            remove_tree(&dir).unwrap_or_else(|error| tracing::warn!(%error, "a temporary copy is left"));
+            drop(turn);
+            storage.remove_if_empty();
+        });
+    }
+}
+
+impl WholeCopy {
+    pub fn at_least(self, wanted: u64) -> Result<WholeCopy> {
+        match self.generation {
+            has if has >= wanted => Ok(self),
+            has => Err(problem(format!("this node's copy is too old (number {has}, not {wanted}); make a new copy"))),
+        }
+    }
+}
+
+fn is_mirror_name(name: &str) -> bool {
+    (1..=NAME_MAX_BYTES).contains(&name.len()) && name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+}
+
+/// Accepts what Docker accepts as a volume's name. That is one path segment, and neither an option nor a pattern.
+pub fn check_file_name(name: &str) -> Result<()> {
+    let is_valid = name.len() <= NAME_MAX_BYTES
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    is_valid
+        .then_some(())
+        .ok_or_else(|| problem(format!("`{name}` is not a valid name; use letters, digits and `_.-`")))
+}
+
+pub async fn load<T: DeserializeOwned + Send + 'static>(path: PathBuf) -> Result<Option<T>> {
+    let read = |path: &Path| Ok(serde_json::from_slice(&fs::read(path)?)?);
+    blocking(move || if_present(read(&path)).map_err(cannot("read", &path))).await
+}
+
+pub async fn save(path: PathBuf, value: &impl Serialize) -> Result<()> {
+    let bytes = serde_json::to_vec(value).map_err(io::Error::from)?;
+    blocking(move || write_durably(&path, &bytes)).await
+}
+
+fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let write = || {
+        let dir = path.parent().unwrap_or(path);
+        let mut file = tempfile::NamedTempFile::new_in(dir)?;
+        file.write_all(bytes)?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        sync_dir(dir)
+    };
+    write().map_err(cannot("write", path))
+}
+
+pub fn create_dir(dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))
+}
+
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+/// The owner goes last, so that the next sweep finishes an interrupted one.
+fn remove_mirror(dir: &Path) -> io::Result<()> {
+    remove_copy(dir)?;
+    remove_tree(&dir.join("state"))?;
+    remove_tree(dir)
+}
+
+fn remove_copy(dir: &Path) -> io::Result<()> {
+    let trash = dir.join("trash");
+    remove_tree(&trash)?;
+    if if_present(fs::rename(dir.join("copy"), &trash))?.is_some() {
+        sync_dir(dir)?;
+    }
+    remove_tree(&trash)
+}
+
+fn remove_tree(dir: &Path) -> io::Result<()> {
+    if_present(fs::remove_dir_all(dir)).map(drop).map_err(cannot("remove", dir))
+}
+
+fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+pub fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("cannot {verb} {}: {error}", path.display()))
+}

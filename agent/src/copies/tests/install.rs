@@ -1,0 +1,109 @@
+//! Installs that are refused, interrupted and repeated.
+
+use proto::v1::{InstallStep, TargetVolume};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use super::*;
+use crate::copies::step::{Result, problem};
+use crate::copies::swap::{Labels, Volumes, exchange};
+
+/// Volumes as directories. At first only `a` exists.
+struct FakeVolumes {
+    dir: tempfile::TempDir,
+    calls_until_failure: AtomicI32,
+}
+
+#[async_trait::async_trait]
+impl Volumes for FakeVolumes {
+    async fn find(&self, name: &str) -> Result<Option<PathBuf>> {
+        match self.calls_until_failure.fetch_sub(1, Ordering::Relaxed) {
+            0 => Err(problem("interrupted")),
+            _ => Ok(Some(self.at(name)).filter(|dir| dir.exists())),
+        }
+    }
+
+    async fn open_idle(&self, name: &str, _: &Labels) -> Result<PathBuf> {
+        self.find(name).await?;
+        fs::create_dir_all(self.at(name))?;
+        if content(&self.at(name)) == "in use" { Err(problem("in use")) } else { Ok(self.at(name)) }
+    }
+
+    fn remove_soon(&self, name: String) {
+        let _ = fs::remove_dir_all(self.at(&name));
+    }
+}
+
+impl FakeVolumes {
+    fn new(parent: &Path, calls_until_failure: i32) -> FakeVolumes {
+        let dir = tempfile::tempdir_in(parent).unwrap();
+        fill(&dir.path().join("a"), "old");
+        FakeVolumes { dir, calls_until_failure: calls_until_failure.into() }
+    }
+
+    fn at(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    async fn install(&self, mirror: &Mirror, names: [&str; 2], generation: u64) -> Result<Vec<String>> {
+        let target = |name: &str| TargetVolume { from: name.into(), docker_name: name.into(), labels: Labels::new() };
+        let step = InstallStep { volumes: names.map(target).into(), generation };
+        crate::copies::install::install(self, NodeId(1), mirror, &step).await
+    }
+
+    /// Returns the directory with the previous content.
+    async fn assert_installs(&self, mirror: &Mirror) -> PathBuf {
+        self.calls_until_failure.store(-1, Ordering::Relaxed);
+        let previous = self.install(mirror, ["a", "b"], GENERATION).await.unwrap();
+        assert_eq!(["a", "b", &previous.concat()].map(|name| content(&self.at(name))), ["new", "new", "old"]);
+        assert_eq!(fs::read_dir(self.dir.path()).unwrap().count(), 3);
+        self.at(&previous[0])
+    }
+}
+
+/// Syncing a file system in memory costs nothing.
+const MEMORY: &str = "/dev/shm";
+
+#[tokio::test]
+async fn a_repeat_finishes_an_install_that_was_interrupted_anywhere_also_across_file_systems() {
+    for mirrors in [MEMORY.into(), std::env::temp_dir()] {
+        for calls in 0.. {
+            let dir = tempfile::tempdir_in(&mirrors).unwrap();
+            let (mirror, volumes) = (filled(&storage_in(dir.path())).await, FakeVolumes::new(MEMORY.as_ref(), calls));
+            let first = volumes.install(&mirror, ["a", "b"], GENERATION).await;
+            assert_ne!(content(&volumes.at("a")), "");
+            volumes.assert_installs(&mirror).await;
+            if first.is_ok() {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_repeat_never_succeeds_with_other_content() {
+    let dir = tempfile::tempdir_in(MEMORY).unwrap();
+    let (mirror, volumes) = (filled(&storage_in(dir.path())).await, FakeVolumes::new(dir.path(), -1));
+    // As after a crash between the two exchanges.
+    exchange(&volumes.assert_installs(&mirror).await, &volumes.at("a")).unwrap();
+    volumes.assert_installs(&mirror).await;
+    fs::remove_dir_all(volumes.at("a")).unwrap();
+    fill(&volumes.at("a"), "other");
+    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "used up");
+    assert_fails(mirror.whole_copy(0).await, "already become a volume");
+    mirror.prepare_to_receive().await.unwrap();
+    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "no whole copy");
+}
+
+#[tokio::test]
+async fn a_refused_install_changes_nothing() {
+    let dir = tempfile::tempdir_in(MEMORY).unwrap();
+    let (mirror, volumes) = (filled(&storage_in(dir.path())).await, FakeVolumes::new(dir.path(), -1));
+    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION + 1).await, "too old");
+    fill(&volumes.at("b"), "in use");
+    for (second, words) in [("b", "in use"), ("c", "lacks volume"), ("a", "twice"), ("..", "not a valid name")] {
+        assert_fails(volumes.install(&mirror, ["a", second], GENERATION).await, words);
+    }
+    assert_eq!(content(&volumes.at("a")), "old");
+    mirror.whole_copy(GENERATION).await.unwrap();
+}

@@ -1,0 +1,74 @@
+//! The restic on `PATH`, with a local repository.
+
+use proto::streams::Input;
+use proto::v1::restic_step::Command;
+use proto::v1::{MirrorResult, Repository, ResticBackup, ResticCheck, ResticRestore, ResticStep, Retention};
+use std::os::unix::fs::PermissionsExt;
+
+use super::*;
+use crate::copies::step::Result;
+
+async fn run_with(dir: &Path, password: &str, command: Command, sent: Vec<Input>) -> Result<MirrorResult> {
+    let location = dir.join("repository").display().to_string();
+    let repository = Some(Repository { location, password: password.into(), ..Default::default() });
+    let (sender, inputs) = tokio::sync::mpsc::channel(8);
+    sent.into_iter().for_each(move |input| sender.try_send(input).unwrap());
+    let step = ResticStep { repository, command: Some(command) };
+    Box::pin(crate::copies::restic::perform(&storage_in(dir), "m", "us", step, inputs, &CancellationToken::new())).await
+}
+
+async fn run(dir: &Path, command: Command) -> Result<MirrorResult> {
+    run_with(dir, "sesame", command, Vec::new()).await
+}
+
+fn backup(series: &str, file_name: &str) -> Command {
+    let (keep, tags) = (Some(Retention { daily: 1, ..Default::default() }), vec!["volume=shop/a".into()]);
+    Command::Backup(ResticBackup {
+        series: series.into(),
+        file_name: file_name.into(),
+        keep,
+        tags,
+        generation: GENERATION,
+    })
+}
+
+#[tokio::test]
+async fn a_repository_is_created_once_and_needs_its_password() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(run(dir.path(), Command::Init(true)).await.unwrap().created);
+    assert!(!run(dir.path(), Command::Init(true)).await.unwrap().created);
+    assert_fails(run_with(dir.path(), "wrong", Command::Init(true), Vec::new()).await, "wrong password");
+    assert_fails(run_with(dir.path(), "sesame", backup("s", "cut"), vec![Input::Data("x".into())]).await, "cancelled");
+    assert_eq!(run(dir.path(), Command::List(true)).await.unwrap().snapshots, []);
+}
+
+#[tokio::test]
+async fn a_backup_replaces_older_ones_of_its_series_and_is_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let data = filled(&storage_in(dir)).await.restored();
+    fs::create_dir(data.join("empty")).unwrap();
+    fs::set_permissions(data.join("a"), fs::Permissions::from_mode(0o751)).unwrap();
+    run(dir, Command::Init(true)).await.unwrap();
+    let sent = vec![Input::Data("x".into()), Input::Eof(Default::default())];
+    let other = run_with(dir, "sesame", backup("cluster", "state"), sent).await.unwrap();
+    run(dir, backup("shop", "")).await.unwrap();
+    let made = run(dir, backup("shop", "")).await.unwrap();
+    assert_eq!((made.bytes, [other.warnings, made.warnings].concat()), (6, Vec::new()));
+    assert_eq!(
+        run(dir, Command::List(true)).await.unwrap().snapshots,
+        [&other.snapshots[..], &made.snapshots].concat()
+    );
+    run(dir, Command::Check(ResticCheck { read_data: true })).await.unwrap();
+
+    let restore = |second: &str| {
+        let (snapshot, directories) = (made.snapshots[0].id.clone(), vec!["a".into(), second.into()]);
+        run(dir, Command::Restore(ResticRestore { snapshot, directories, generation: 9 }))
+    };
+    assert_fails(restore("absent").await, "has no volume `absent`");
+    assert!(!data.exists());
+    restore("empty").await.unwrap();
+    let copy = claimed(&storage_in(dir), "m", "us").await.whole_copy(9).await.unwrap();
+    assert_eq!(["a", "b"].map(|name| content(&copy.dir.join(name))), ["new", ""]);
+    assert_eq!(copy.dir.join("a").metadata().unwrap().permissions().mode() & 0o777, 0o751);
+}
