@@ -1,0 +1,152 @@
+//! The sending end of a pass: rounds, the pause, and the commit.
+
+mod blocks;
+mod pause;
+mod round;
+mod spool;
+mod state;
+mod survey;
+mod trust;
+
+use std::io::{Error, ErrorKind, Result};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use self::pause::{Outcome, paused};
+use self::round::{Phase, Round};
+use self::spool::Spool;
+use self::state::State;
+use self::survey::Root;
+use crate::codec::Encode;
+use crate::error::poll;
+use crate::index::as_path;
+use crate::link::{CHANGES, COMMIT, DONE, Link, POLL_INTERVAL};
+use crate::pass::{Mode, Report, Source, Stamp, Writers};
+
+/// Before each pause.
+const MAX_ROUNDS: usize = 4;
+const MAX_PAUSES: usize = 3;
+/// After a round with fewer changes, another one would not shorten the pause.
+const LITTLE_BYTES: usize = 2 << 20;
+const SUGGESTED_PAUSE_SECONDS: u64 = 5;
+
+/// Copies the sources to the [`receive`](crate::receive) at the other end of `link`, and returns `Ok` only when that
+/// has committed durably. `state` is a private directory for this mirror, which may be missing, stale or damaged.
+pub fn send(
+    sources: &[Source],
+    state: &Path,
+    mode: Mode<'_>,
+    generation: u64,
+    link: UnixStream,
+    cancel: &AtomicBool,
+) -> Result<Report> {
+    let link = &Link::open(link, cancel)?;
+    let roots = &Root::open_all(sources)?;
+    let mut sender = Sender { roots, dir: state, state: State::agree(state, link)?, link, cancel };
+    let is_consistent = matches!(mode, Mode::Paused { .. });
+    let started = Instant::now();
+    let (taken_at, pause) = match mode {
+        Mode::Paused { writers, max_pause } => sender.copy_consistently(writers, max_pause)?,
+        Mode::Rough => sender.catch_up().map(|()| (started, Duration::ZERO))?,
+    };
+    let names = sources.iter().map(|source| source.name.clone()).collect();
+    sender.commit(&Stamp { generation, is_consistent, names })?;
+    let bytes = sender.state.index.entries.values().map(|entry| entry.attributes.size).fold(0, u64::saturating_add);
+    Ok(Report { bytes, sent_bytes: link.sent_bytes(), pause, taken_at })
+}
+
+struct Sender<'a> {
+    roots: &'a [Root<'a>],
+    dir: &'a Path,
+    state: State,
+    link: &'a Link<'a>,
+    cancel: &'a AtomicBool,
+}
+
+impl Sender<'_> {
+    /// Sends changes while the writers run, until they are few or no longer halve.
+    fn catch_up(&mut self) -> Result<()> {
+        let mut previous = usize::MAX;
+        for _ in 0..MAX_ROUNDS {
+            let bytes = AtomicUsize::new(0);
+            let sink = |batch: &[u8]| {
+                bytes.fetch_add(batch.len(), Ordering::Relaxed);
+                self.link.send(CHANGES, batch)
+            };
+            let round = Round::capture(self.roots, &self.state, Phase::Running, &sink, self.cancel)?;
+            round.publish(&mut self.state, &sink)?;
+            let bytes = bytes.into_inner();
+            if bytes < LITTLE_BYTES || bytes > previous / 2 {
+                break;
+            }
+            previous = bytes;
+        }
+        Ok(())
+    }
+
+    /// Returns the instant of the copy, and the longest pause.
+    fn copy_consistently(&mut self, writers: &mut dyn Writers, max_pause: Duration) -> Result<(Instant, Duration)> {
+        let (mut longest, mut reason) = (Duration::ZERO, String::new());
+        for attempt in 0..MAX_PAUSES {
+            if attempt > 0 {
+                self.back_off()?;
+            }
+            self.catch_up()?;
+            self.link.check_peer()?;
+            let spool = Mutex::new(Spool::new(self.dir));
+            let sink = |batch: &[u8]| spool.lock().unwrap_or_else(PoisonError::into_inner).push(batch);
+            let capture = |stop: &AtomicBool| Round::capture(self.roots, &self.state, Phase::Paused, &sink, stop);
+            let (outcome, length) = paused(writers, max_pause, self.cancel, capture)?;
+            longest = longest.max(length);
+            reason = match outcome {
+                Outcome::TooLong => format!("reading the last changes took more than the pause of {max_pause:?}"),
+                Outcome::NotHeld => "the writers did not stay paused".into(),
+                Outcome::Captured(ref round, _) if let Some(path) = round.unstable_path() => {
+                    format!("{:?} changed during the pause, so stop any other process that writes to it", as_path(path))
+                }
+                Outcome::Captured(round, taken_at) => {
+                    spool.into_inner().unwrap_or_else(PoisonError::into_inner).send(self.link)?;
+                    round.publish(&mut self.state, &|batch| self.link.send(CHANGES, batch))?;
+                    return Ok((taken_at, longest));
+                }
+            };
+        }
+        Err(self.out_of_tries(&reason, max_pause))
+    }
+
+    /// Lets the service catch up, and lets recently written files become old enough to be skipped in the next pause.
+    fn back_off(&self) -> Result<()> {
+        let start = Instant::now();
+        while start.elapsed() < trust::QUIET {
+            poll(self.cancel)?;
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn out_of_tries(&self, reason: &str, max_pause: Duration) -> Error {
+        let names = self.roots.iter().map(|root| &*root.source.name).collect::<Vec<_>>().join(", ");
+        let seconds = max_pause.as_secs().saturating_mul(2).max(SUGGESTED_PAUSE_SECONDS);
+        let text = format!(
+            "cannot make a consistent copy of {names} in {MAX_PAUSES} tries: {reason}. Allow a longer pause with \
+             `x-wherry: {{max_pause: {seconds}s}}` on the volume, or back up a dump instead"
+        );
+        Error::new(ErrorKind::TimedOut, text)
+    }
+
+    fn commit(&self, stamp: &Stamp) -> Result<()> {
+        self.roots.iter().try_for_each(Root::check_in_place)?;
+        let index = self.state.index.encode();
+        let mut body = index.digest.to_vec();
+        body.stamp(stamp);
+        poll(self.cancel)?;
+        self.link.send(COMMIT, &body)?;
+        self.link.expect(DONE)?;
+        // The copy is made. Without the state, the next pass only has more to read.
+        _ = self.state.save(self.dir, &index);
+        Ok(())
+    }
+}
