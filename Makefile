@@ -74,6 +74,14 @@ hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; 
 	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 \
 	  WHERRY_ENGINE_STOPS=5 WHERRY_SERVICES=20 WHERRY_UPDATES=20 WHERRY_KILLS=10 packaging/test --profile long -E 'binary(docker) & test(/^hosts::/)'
 
+.PHONY: jobs copies
+jobs: ## 50 scheduled times with leaders killed, and 1 000 in each of 60 simulated clusters; needs root
+	WHERRY_TIMES=50 WHERRY_SEEDS=60 packaging/test --profile long -E 'test(/^jobs(_sim)?::/) & package(tests)'
+
+copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, and 30 kills; needs root
+	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 packaging/test --profile long --test-threads 1 \
+	  -E 'binary(docker) & test(/^copies::/)'
+
 .PHONY: machines
 machines: ## two virtual servers with systemd: set-up over SSH, reboots, power cuts, an upgrade from 0.2.0; needs root
 	@tests/machines/run

@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/services.proto",
         "wherry/v1/projects.proto",
         "wherry/v1/alerts.proto",
+        "wherry/v1/copies.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
@@ -25,6 +26,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry.v1.EnrolResponse",
         "wherry.v1.FetchSealingKeyResponse",
         "wherry.v1.Login",
+        "wherry.v1.MirrorListener",
+        "wherry.v1.Repository",
         "wherry.v1.PutChannelRequest",
         "wherry.v1.PutSecretRequest",
     ];

@@ -162,7 +162,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ServerCommand::Remove(one) => command::server::remove(session, &one.server).await,
         },
         Command::Node(args) => match &args.command {
-            NodeCommand::Drain(drain) => command::drain::run(session, drain).await,
+            NodeCommand::Drain(drain) => Box::pin(command::drain::run(session, drain)).await,
             NodeCommand::Activate(names) => command::drain::activate(session, &names.nodes).await,
             NodeCommand::ConfirmLost(names) => command::node::confirm_lost(session, &names.nodes).await,
             NodeCommand::Label(label) => command::node::label(session, label).await,
@@ -172,6 +172,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Gateway(args) => Box::pin(command::gateway::run(session, &args.command)).await,
         Command::Rebalance(args) => command::drain::rebalance(session, args).await,
         Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
+        Command::Backup(args) => Box::pin(command::backups::run(session, &args.command)).await,
         Command::HandBack(args) => Box::pin(command::take_over::hand_back(session, args)).await,
         Command::Hosts(args) => match &args.command {
             ClusterCommand::Init(init) if let Some(destination) = &init.destination => {

@@ -48,6 +48,11 @@ pub fn age_since(now_unix_ms: u64, then_unix_ms: u64) -> String {
     }
 }
 
+/// Such as `5m ago`.
+pub fn ago(now_unix_ms: u64, then_unix_ms: u64) -> String {
+    format!("{} ago", age(now_unix_ms.saturating_sub(then_unix_ms)))
+}
+
 /// RFC 3339 in UTC with milliseconds, `None` when the moment is not known.
 pub fn rfc3339(unix_ms: u64) -> Option<String> {
     let signed = i64::try_from(unix_ms).ok().filter(|ms| *ms != 0)?;

@@ -1,6 +1,8 @@
 //! `Debug` implementations that omit the keys from messages that carry them.
 
-use crate::v1::{EnrolResponse, FetchSealingKeyResponse, Login, PutChannelRequest, PutSecretRequest};
+use crate::v1::{
+    EnrolResponse, FetchSealingKeyResponse, Login, MirrorListener, PutChannelRequest, PutSecretRequest, Repository,
+};
 use std::fmt::{Debug, Formatter, Result};
 
 impl Debug for EnrolResponse {
@@ -18,6 +20,18 @@ impl Debug for FetchSealingKeyResponse {
 impl Debug for Login {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("Login").field("registry", &self.registry).finish_non_exhaustive()
+    }
+}
+
+impl Debug for MirrorListener {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("MirrorListener").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+impl Debug for Repository {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("Repository").finish_non_exhaustive()
     }
 }
 

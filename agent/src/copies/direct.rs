@@ -16,7 +16,6 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use subtle::ConstantTimeEq;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -89,7 +88,7 @@ impl Listener {
         let mut connection = self.acceptor.accept(tuned(socket)?).await?;
         let mut token = [0; TOKEN_BYTES];
         connection.read_exact(&mut token).await?;
-        let is_right: bool = token.ct_eq(&self.offer.token).into();
+        let is_right = proto::digest::same(&token, &self.offer.token);
         if is_right { Ok(Box::new(connection.into())) } else { Err(io::ErrorKind::PermissionDenied.into()) }
     }
 }

@@ -21,6 +21,9 @@ pub struct NodeDrainArgs {
     /// Move what can move, and leave the rest running
     #[arg(long)]
     pub partial: bool,
+    /// First move its named volumes to other nodes; their tasks stop briefly
+    #[arg(long)]
+    pub move_volumes: bool,
     #[command(flatten)]
     pub waiting: Waiting,
 }
@@ -75,6 +78,7 @@ const DRAIN_HELP: &str = "\
 EXAMPLES
   ctl node drain host-b --dry-run    what would move, and what cannot
   ctl node drain host-b              returns when nothing runs there
+  ctl node drain host-b --move-volumes
   ctl node activate host-b           it takes tasks again
 
 A task stops once its replacement is ready; `update_config` sets the pace.";

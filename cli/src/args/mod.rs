@@ -4,6 +4,7 @@
 
 mod access;
 mod alert;
+mod backups;
 mod cluster;
 mod dev;
 mod doctor;
@@ -27,6 +28,7 @@ use crate::name::kind::NameKind;
 
 pub use access::*;
 pub use alert::*;
+pub use backups::*;
 pub use cluster::*;
 pub use dev::*;
 pub use doctor::*;
@@ -114,7 +116,7 @@ pub enum Command {
     Cp(CpArgs),
     /// Reach a container's ports from this machine
     PortForward(PortForwardArgs),
-    /// Run a command once, in a new container with a service's settings
+    /// Run a job now, or a command once with a service's settings
     Run(RunArgs),
     /// Show the CPU, memory, network and disk usage of tasks or nodes
     #[command(alias = "stats")]
@@ -149,6 +151,8 @@ pub enum Command {
     Rebalance(RebalanceArgs),
     /// List, copy, choose, share and remove volumes
     Volume(VolumeArgs),
+    /// Back volumes up outside the cluster, and restore them
+    Backup(BackupArgs),
     /// Return a project to Docker Compose, with its data
     HandBack(HandBackArgs),
     /// Set up HTTPS: certificates, ports, access log

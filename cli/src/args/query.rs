@@ -13,7 +13,7 @@ use crate::time::{parse_duration, parse_moment};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Kind {
     /// Projects.
-    #[value(aliases = ["project", "proj", "namespaces", "ns", "jobs"])]
+    #[value(aliases = ["project", "proj", "namespaces", "ns"])]
     Projects,
     /// Services.
     #[value(aliases = ["service", "svc", "deployments", "deployment", "deploy"])]
@@ -21,6 +21,12 @@ pub enum Kind {
     /// Tasks.
     #[value(aliases = ["task", "ps", "pods", "pod", "po", "containers"])]
     Tasks,
+    /// Jobs.
+    #[value(aliases = ["job", "cronjobs", "cronjob"])]
+    Jobs,
+    /// Runs of jobs.
+    #[value(alias = "run")]
+    Runs,
     /// Nodes.
     #[value(alias = "node", alias = "no")]
     Nodes,
@@ -119,7 +125,7 @@ pub struct PsArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DESCRIBE_HELP)]
 pub struct DescribeArgs {
-    /// A name such as shop/web or web.1; or its kind: project, service, task, node, server or volume
+    /// A name such as shop/web or web.1; or its kind: project, service, task, job, run, node, server or volume
     #[arg(value_name = "NAME|KIND", add = NameKind::Anything)]
     pub first: String,
     /// The name, after a kind
@@ -134,7 +140,7 @@ pub struct DescribeArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = WHY_HELP)]
 pub struct WhyArgs {
-    /// A service, slot, project, node or URL, with its kind in front if the name is ambiguous; or two services
+    /// A service, slot, job, run, project, node or URL, with its kind in front if the name is ambiguous; or two services
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = NameKind::Anything)]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -149,7 +155,7 @@ impl WhyArgs {
         match self.words.as_slice() {
             [name] => Ok((None, name)),
             [kind, name] => match kind.as_str() {
-                "service" | "svc" | "task" => Ok((Some(WhyKind::Service), name)),
+                "service" | "svc" | "task" | "job" | "run" => Ok((Some(WhyKind::Service), name)),
                 "project" | "proj" => Ok((Some(WhyKind::Project), name)),
                 "node" | "no" => Ok((Some(WhyKind::Node), name)),
                 "route" if name.contains(['.', '/']) => Ok((Some(WhyKind::Route), name)),
@@ -290,12 +296,14 @@ fn line_count(text: &str) -> Result<u64, &'static str> {
 const GET_HELP: &str = "\
 KINDS
   projects, services (svc), tasks, nodes (no), servers, volumes (vol),
-  routes, events (ev), audit, all
+  jobs, runs, routes, events (ev), audit, all
 
 EXAMPLES
   ctl get services             of all projects
   ctl get svc web -o wide
   ctl get tasks -p shop -o json
+  ctl get jobs                 each with its last outcome and its next time
+  ctl get runs report          the recent runs of one job
   ctl get events --watch
   ctl get servers --stale      also when no server leads: what this one knows
   ctl get audit --since 1d     who changed what, who got which secret, what was
@@ -312,6 +320,7 @@ const DESCRIBE_HELP: &str = "\
 EXAMPLES
   ctl describe web
   ctl describe task shop/web.1
+  ctl describe job report
   ctl describe node alpha";
 
 const WHY_HELP: &str = "\
@@ -336,6 +345,8 @@ const LOGS_HELP: &str = "\
 EXAMPLES
   ctl logs                     the project of this directory, all its services
   ctl logs web
+  ctl logs report              of a job: its newest run
+  ctl logs report-run-12       an earlier run
   ctl logs -f --tail 20 web db
   ctl logs --since 5m --timestamps shop/web.1
 

@@ -105,12 +105,17 @@ pub enum Deletable {
     /// A service.
     #[value(aliases = ["services", "svc", "deployment", "deploy"])]
     Service,
+    /// A job.
+    #[value(alias = "jobs")]
+    Job,
+    /// An active run of a job, which is cancelled.
+    Run,
 }
 
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DELETE_HELP)]
 pub struct DeleteArgs {
-    /// What it is: project or service
+    /// What it is: project, service, job, or a run to cancel
     #[arg(value_enum, hide_possible_values = true, required_unless_present = "file", requires = "name")]
     pub kind: Option<Deletable>,
     /// Its name

@@ -99,7 +99,7 @@ pub struct PortForwardArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = RUN_HELP, mut_arg("project", without_n))]
 pub struct RunArgs {
-    /// [PROJECT/]SERVICE
+    /// [PROJECT/]SERVICE or [PROJECT/]JOB
     #[arg(add = NameKind::Services)]
     pub service: String,
     /// In the place of the service's command
@@ -186,9 +186,11 @@ EXAMPLES
   ctl run --rm web ./manage.py migrate
   ctl run --rm --entrypoint sh web
   ctl run -d worker ./reindex
+  ctl run report               a job, after its dependencies
 
 It has the service's image, environment, secrets, named volumes, networks and
-placement, but gets none of its clients. The exit code is the command's.";
+placement, but gets none of its clients. The exit code is the command's; of a
+job's run it is 124 after a timeout, and 130 if the run was cancelled.";
 
 const TOP_USAGE_HELP: &str = "\
 EXAMPLES

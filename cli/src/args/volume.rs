@@ -25,12 +25,27 @@ pub enum VolumeCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Write a volume to a tar archive; its tasks are stopped meanwhile
-    Backup(VolumeFileArgs),
+    /// Write a volume to a tar archive; its tasks are stopped meanwhile, unless --live
+    Backup {
+        #[command(flatten)]
+        archive: VolumeFileArgs,
+        /// Only pause its tasks briefly; the node needs space for a copy of the volume
+        #[arg(long)]
+        live: bool,
+    },
     /// Replace a volume's content by a tar archive, and keep the previous content
     Restore(VolumeRestoreArgs),
     /// Copy volumes to another node, and start their tasks there
     Move(VolumeMoveArgs),
+    /// Continue on the standby copy of a volume that is lost or missing
+    Promote {
+        /// [PROJECT/]NAME, as `ctl volume list` shows it
+        #[arg(add = NameKind::Volumes)]
+        volume: String,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Choose the copy that services run on, or let them start without their data
     Use(VolumeUseArgs),
     /// Give up a volume whose node is lost: its services start elsewhere without it
@@ -145,8 +160,10 @@ const VOLUME_HELP: &str = "\
 EXAMPLES
   ctl volume list
   ctl volume backup shop/data data.tar
+  ctl volume backup shop/data data.tar --live
   ctl volume restore shop/data data.tar --to host-c
   ctl volume move shop/data --to host-c
+  ctl volume promote shop/data
   ctl volume use shop/data --node host-a
   ctl volume remove shop/data --node host-b";
 

@@ -24,6 +24,7 @@ use crate::context::Contexts;
 use crate::platform::environment::connect_to_server;
 
 mod alerts;
+pub mod copies;
 mod error;
 mod hosts;
 mod images;

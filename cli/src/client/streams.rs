@@ -56,6 +56,8 @@ impl Client {
         let (input, rest) = mpsc::channel(4);
         let inputs = tokio_stream::once(Input::Open(open)).chain(ReceiverStream::new(rest)).map(v1::StreamInput::from);
         let mut tasks = TasksClient::new(self.transport.new_channel());
+        // A live copy is ready only when the node has copied the whole volume.
+        let within = if matches!(&action, Action::CopyVolume(copy) if copy.live) { Duration::MAX } else { OPEN_WITHIN };
         let call = Box::pin(async {
             match action {
                 Action::Exec(_) => tasks.exec(inputs).await,
@@ -71,12 +73,13 @@ impl Client {
                 | Action::MeasureData(_)
                 | Action::CheckHost(_)
                 | Action::ReadLayer(_)
+                | Action::Mirror(_)
                 | Action::Import(_)
                 | Action::Pull(_) => Err(Status::invalid_argument("only servers ask that")),
                 Action::PortForward(_) => tasks.port_forward(inputs).await,
             }
         });
-        let answer = tokio::time::timeout(OPEN_WITHIN, call).await.unwrap_or(Err(Status::deadline_exceeded("")));
+        let answer = tokio::time::timeout(within, call).await.unwrap_or(Err(Status::deadline_exceeded("")));
         let answer = answer.map_err(|status| match status.code() {
             Code::Aborted | Code::PermissionDenied => Failure::refused(status.message()),
             _ => self.call_error(OPENING, OPEN_WITHIN, false, &transport::server_gone(status)).into(),

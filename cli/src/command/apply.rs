@@ -19,7 +19,7 @@ use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
-use crate::output::views;
+use crate::output::{jobs, views};
 use crate::session::Session;
 use crate::ship::Purpose;
 
@@ -135,7 +135,12 @@ fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {
         project: spec.name.to_string(),
         revision: answer.revision,
         release: Some(answer.release),
-        services: spec.services.iter().map(|(name, s)| (name.to_string(), s.replicas)).collect(),
+        services: spec
+            .services
+            .iter()
+            .filter(|(_, s)| s.job.is_none())
+            .map(|(name, s)| (name.to_string(), s.replicas))
+            .collect(),
         once: spec.services.keys().filter(|name| ends(spec, name)).map(ToString::to_string).collect(),
         removed,
         stops: false,
@@ -174,8 +179,8 @@ fn say_changes(session: &mut Session, spec: &ProjectSpec, answer: &v1::ApplyProj
 }
 
 fn show_result(session: &mut Session, snapshot: &v1::Snapshot, urls: &[(String, String)]) -> Result<(), Failure> {
-    let table = views::tasks(snapshot, false);
-    if !table.is_empty() {
+    for table in [views::tasks(snapshot, false), jobs::table(snapshot, false)].iter().filter(|table| !table.is_empty())
+    {
         let width = session.terminal.width;
         session.terminal.print(&format!("\n{}", table.render(width)))?;
     }
@@ -227,5 +232,5 @@ fn suggest(session: &mut Session, spec: &ProjectSpec) {
 /// The project's main service: the first with published ports, or else the first.
 fn entrance(spec: &ProjectSpec) -> Option<&ServiceName> {
     let published = spec.services.iter().find(|(_, service)| !service.ports.is_empty());
-    published.or_else(|| spec.services.iter().next()).map(|(name, _)| name)
+    published.or_else(|| spec.services.iter().find(|(_, service)| service.job.is_none())).map(|(name, _)| name)
 }

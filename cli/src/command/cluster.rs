@@ -13,8 +13,8 @@ use proto::peer::{AGENTS_PORT, with_port};
 use proto::v1;
 
 use super::host_programs::{
-    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, check, listen_address, local_ctl, save_flags,
-    save_token, start, start_both, supervisor,
+    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, check, listen_address, local_ctl, prepare_backups,
+    save_flags, save_token, start, start_both, supervisor,
 };
 use super::restore;
 use crate::args::{ClusterInitArgs, ClusterJoinArgs, HostArgs};
@@ -171,6 +171,7 @@ async fn join_as_node(
             .hint("paste the whole line, or name a file with --token-file"));
     }
     processes::make_dirs(layout)?;
+    prepare_backups(session, host);
     // A fresh token is how a revoked or removed node comes back. The agent reads it when it starts.
     let is_accepted =
         || agent_files::identity(layout).is_some_and(|own| given.is_none_or(|token| token.id == own.token()));

@@ -63,7 +63,7 @@ fn images(config: &Config) -> Vec<String> {
         Some(image) => image.to_owned(),
         None => format!("{project}-{}", name.to_ascii_lowercase()),
     };
-    config.document.services.iter().map(image).collect()
+    config.document.services.iter().chain(&config.document.jobs).map(image).collect()
 }
 
 fn hashes(loaded: &Loaded, service: &str) -> Result<String, Failure> {

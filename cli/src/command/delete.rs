@@ -1,4 +1,4 @@
-//! `ctl delete`: removes a project or a service, and waits until it is gone.
+//! `ctl delete`: removes a project, a service or a job, or cancels a run, and waits until it is gone.
 //!
 //! Asks for confirmation only on a terminal. Keeps named volumes unless `--volumes` is given.
 
@@ -11,7 +11,7 @@ use crate::args::{Deletable, DeleteArgs, ManifestArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
-use crate::name::{self, full, plural};
+use crate::name::{self, ResolvedName, full, plural, runs};
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::volumes::title;
 use crate::session::Session;
@@ -24,7 +24,7 @@ pub async fn run(session: &mut Session, args: &DeleteArgs) -> Result<Exit, Failu
             project(session, args, &name).await
         }
         (Some(Deletable::Project), Some(name), None) => project(session, args, name).await,
-        (Some(Deletable::Service), Some(name), None) => service(session, args, name).await,
+        (Some(_), Some(name), None) => service(session, args, name).await,
         _ => Err(Failure::usage("say what to delete").hint("`ctl delete project NAME`, or `ctl delete -f FILE`")),
     }
 }
@@ -83,13 +83,19 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
     name::parse(name)?;
     let scope = manifest_loader::scope(session, &args.scope);
     let client: Client = session.client().await?;
-    let found = name::find(name, &scope, &client.snapshot("", 0).await?)?;
+    let snapshot = client.snapshot("", 0).await?;
+    let found = name::find(name, &scope, &snapshot)?;
     if found.slot.is_some() {
         return Err(Failure::usage(format!("`{found}` is one slot; use `ctl scale {}=N`", full(&found.key))));
     }
-    if !args.yes
-        && !confirm(session, &format!("Delete service {}?", paint(BOLD, &found.to_string())), "nothing was deleted")?
-    {
+    let kind = kind_of(&found, args.kind, &snapshot)?;
+    let (verb, noun, done) = match kind {
+        Deletable::Run => ("Cancel", "run", "cancelled"),
+        Deletable::Job => ("Delete", "job", "deleted"),
+        _ => ("Delete", "service", "deleted"),
+    };
+    let question = format!("{verb} {noun} {}?", paint(BOLD, &found.to_string()));
+    if !args.yes && !confirm(session, &question, &format!("nothing was {done}"))? {
         return Ok(Exit::Refused);
     }
     let asked = client.delete_service(found.key.clone()).await?;
@@ -102,11 +108,26 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
         };
         wait::say_killed(&mut session.terminal, last, asked.revision);
     }
-    session
-        .terminal
-        .line(&format!("service {found} {}", if args.waiting.no_wait { "is being deleted" } else { "deleted" }))?;
-    session.terminal.say(&paint(DIM, "the next `ctl apply` of its Compose file creates it again"));
+    session.terminal.line(&format!("{noun} {found} {}{done}", if args.waiting.no_wait { "is being " } else { "" }))?;
+    if kind != Deletable::Run {
+        session.terminal.say(&paint(DIM, "the next `ctl apply` of its Compose file creates it again"));
+    }
     Ok(Exit::Done)
+}
+
+/// What the name is. `service` may be written for all three, but `job` and `run` never delete a service.
+fn kind_of(found: &ResolvedName, written: Option<Deletable>, snapshot: &v1::Snapshot) -> Result<Deletable, Failure> {
+    let kind = match runs::find(snapshot, &found.key) {
+        Some(run) if run.is_active() => Deletable::Run,
+        Some(run) => return Err(Failure::refused(format!("run {found} has already ended as {}", run.status()))),
+        None if runs::job(snapshot, &found.key).is_some() => Deletable::Job,
+        None => Deletable::Service,
+    };
+    match written.filter(|written| *written != kind) {
+        Some(Deletable::Job) => Err(name::not_found("job", &found.to_string()).hint("see `ctl get jobs`")),
+        Some(Deletable::Run) => Err(name::not_found("run", &found.to_string()).hint("see `ctl get runs`")),
+        _ => Ok(kind),
+    }
 }
 
 fn of_project(snapshot: &v1::Snapshot, project: &str) -> usize {
@@ -131,4 +152,9 @@ pub(super) fn confirm(session: &mut Session, question: &str, otherwise: &str) ->
         session.terminal.say(otherwise);
     }
     Ok(yes)
+}
+
+/// Like `confirm`, but a refusal ends the command.
+pub(super) fn agree(session: &mut Session, yes: bool, question: &str) -> Result<(), Failure> {
+    if yes || confirm(session, question, "nothing was changed")? { Ok(()) } else { Err(Failure::refused("")) }
 }

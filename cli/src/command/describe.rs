@@ -10,14 +10,15 @@ use serde_json::{Value, json};
 use crate::args::{DescribeArgs, Kind};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
+use crate::name::runs::Run;
 use crate::name::thing::Thing;
 use crate::name::{self, Scope, full};
-use crate::output::json;
 use crate::output::port_runs::runs;
 use crate::output::size::bytes;
 use crate::output::style::{BOLD, DIM, of_state, paint};
 use crate::output::table::{Table, one_line};
 use crate::output::views::{self, cores, health_word, phase_word, task_name};
+use crate::output::{jobs, json, volumes};
 use crate::session::Session;
 use crate::time::{age_since, rfc3339};
 
@@ -32,12 +33,14 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
     let (kind, name) = kind_and_name(args, &scope, &snapshot)?;
     let mut page = match kind {
         Kind::Projects => project(name, &snapshot)?,
-        Kind::Services | Kind::Tasks => service_or_task(name, kind, &scope, &snapshot)?,
+        Kind::Services | Kind::Tasks | Kind::Jobs | Kind::Runs => service_or_task(name, kind, &scope, &snapshot)?,
         Kind::Nodes => node(name, &snapshot)?,
         Kind::Servers => server(name, &snapshot)?,
         Kind::Volumes => volume(name, &scope, &snapshot)?,
         Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts | Kind::All => {
-            return Err(Failure::usage("only a project, service, task, node, server or volume can be described"));
+            return Err(Failure::usage(
+                "only a project, service, task, job, run, node, server or volume can be described",
+            ));
         }
     };
     // A server of the first release does not know this call.
@@ -66,7 +69,8 @@ fn kind_and_name<'a>(
     let (first, kind) = (args.first.as_str(), Kind::from_str(&args.first, false));
     if let Some(name) = &args.name {
         let unknown = |_| {
-            Failure::usage(format!("`{first}` is no kind")).hint("write project, service, task, node, server or volume")
+            Failure::usage(format!("`{first}` is no kind"))
+                .hint("write project, service, task, job, run, node, server or volume")
         };
         return Ok((kind.map_err(unknown)?, name));
     }
@@ -190,6 +194,7 @@ fn project(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     part.tasks.retain(|t| mine(&t.service));
     part.volumes.retain(|v| v.project == name);
     page.section("Services", views::services(&part, false));
+    page.section("Jobs", jobs::table(&part, false));
     page.section("Tasks", views::tasks(&part, false));
     page.section("Volumes", views::volumes(&part, false));
     page.events(snapshot, |subject| subject == name || subject.starts_with(&format!("{name}/")));
@@ -209,7 +214,11 @@ fn service_or_task(text: &str, kind: Kind, scope: &Scope, snapshot: &v1::Snapsho
                 Failure::usage(format!("`{text}` is a service")).hint(format!("name a slot such as `{example}.1`"))
             );
         }
-        return Ok(service_page(&found.key, snapshot));
+        return Ok(match (name::runs::job(snapshot, &found.key), name::runs::find(snapshot, &found.key)) {
+            (Some(job), _) => job_page(job, snapshot),
+            (_, Some(run)) => run_page(run, snapshot),
+            _ => service_page(&found.key, snapshot),
+        });
     };
     let of_slot = snapshot.tasks.iter().filter(|t| t.service.as_ref() == Some(&found.key) && t.slot == slot);
     match of_slot.max_by_key(|t| (t.is_wanted(), t.id)) {
@@ -263,6 +272,45 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
     page.section("Anonymous volumes", views::volumes(&part, false));
     page.events(snapshot, |subject| subject == name || subject.starts_with(&format!("{name}.")));
     page.next = Some(format!("why {name}"));
+    page
+}
+
+fn job_page(service: &v1::Service, snapshot: &v1::Snapshot) -> Page {
+    let mut page = Page::of("Job", json::Job::from(service));
+    let (name, job) = (service.key.as_ref().map(full).unwrap_or_default(), service.job.clone().unwrap_or_default());
+    page.service = service.key.clone();
+    page.title("Job", &name, "");
+    page.field("Schedule", jobs::schedule(&job));
+    page.field("Next run", jobs::next(service, snapshot.at_unix_ms));
+    let spec = job.spec.unwrap_or_default();
+    page.field("Timeout", spec.timeout_ms.map(crate::time::age).unwrap_or_default());
+    page.field("Retries", spec.retries.to_string());
+    page.field("Nodes", if spec.every_node { "one run on every eligible node" } else { "" });
+    page.field("Image", &service.image);
+    page.moment("Created", snapshot.at_unix_ms, service.created_at_unix_ms);
+    page.section("Runs", jobs::runs_table(name::runs::of(service), snapshot.at_unix_ms));
+    let own = Vec::from_iter(name::runs::of(service).map(|run| full(&run.key())));
+    page.events(snapshot, |subject| subject == name || own.iter().any(|run| run == subject));
+    page.next = Some(format!("why {name}"));
+    page
+}
+
+fn run_page(run: Run<'_>, snapshot: &v1::Snapshot) -> Page {
+    let mut page = Page::of("Run", json::Run::from(run));
+    let (name, record, now) = (full(&run.key()), run.record, snapshot.at_unix_ms);
+    page.title("Run", &name, "");
+    page.state(&record.state);
+    page.field("Reason", &record.reason);
+    page.field("Job", full(run.job));
+    page.field("Node", &record.node);
+    page.field("Retry", record.retry.to_string());
+    page.field("Exit code", record.exit_code.map(|code| code.to_string()).unwrap_or_default());
+    page.moment("Scheduled", now, record.scheduled_unix_ms.unwrap_or(0));
+    page.moment("Created", now, record.created_at_unix_ms);
+    page.moment("Started", now, record.started_at_unix_ms.unwrap_or(0));
+    page.moment("Finished", now, record.finished_at_unix_ms.unwrap_or(0));
+    page.events(snapshot, |subject| subject == name || subject.starts_with(&format!("{name}.")));
+    page.next = Some(format!("{} {name}", if run.had_container() { "logs" } else { "why" }));
     page
 }
 
@@ -383,10 +431,13 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     let found = snapshot.volumes.iter().find(is_it);
     let volume = found.ok_or_else(|| name::not_found("volume", name).hint("see `ctl get volumes`"))?;
     let mut page = Page::of("Volume", json::Volume::from(volume));
-    page.title("Volume", &crate::output::volumes::title(volume), "");
+    page.title("Volume", &volumes::title(volume), "");
     page.state(&volume.state);
     page.field("Node", &volume.node);
     page.field("Docker name", &volume.docker_name);
+    page.field("Standby", volumes::last_copy(snapshot, &volume.standby));
+    page.field("Backup", volumes::last_copy(snapshot, &volume.backup));
+    page.field("Problems", Vec::from_iter(volumes::copy_problems(volume)).join("\n"));
     let of = |key: &v1::ServiceKey| {
         format!("{}.{} has it at {} as an anonymous volume", full(key), volume.slot, volume.path)
     };

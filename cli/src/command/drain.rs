@@ -9,11 +9,13 @@ use proto::v1;
 use tokio::time::sleep;
 
 use super::delete::confirm;
+use super::volume::evacuate;
 use crate::args::{NodeDrainArgs, RebalanceArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
-use crate::name::{plural, thing};
+use crate::name::{full, plural, thing};
 use crate::output::table::{Table, one_line};
+use crate::output::volumes::title;
 use crate::session::Session;
 
 const LOOK_EVERY: Duration = Duration::from_millis(300);
@@ -22,7 +24,10 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     let (client, ctl) = (session.client().await?, session.ctl());
     let snapshot = client.snapshot("", 0).await?;
     let v1::NodeInfo { id, hostname, .. } = thing::node(&args.node, &snapshot)?.info.clone().unwrap_or_default();
-    let plan = client.drain_plan(&id).await?;
+    let mut plan = client.drain_plan(&id).await?;
+    if args.move_volumes {
+        plan_with_volumes(session, &mut plan, &snapshot, &id)?;
+    }
     show(session, &plan)?;
     if !args.partial {
         let hint = "nothing was changed; --partial moves the others and leaves these running";
@@ -30,6 +35,9 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     }
     if args.dry_run {
         return Ok(Exit::Done);
+    }
+    if args.move_volumes {
+        Box::pin(move_volumes(session, &client, args, &id, &hostname)).await?;
     }
     let mut pending = client.set_draining(&id, true).await?;
     if args.waiting.no_wait {
@@ -57,6 +65,58 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     session.terminal.line(&format!("{hostname} is drained{but}"))?;
     session.terminal.say(&format!("afterwards: `{ctl} node activate {hostname}`, or `{ctl} node remove {hostname}`"));
     Ok(Exit::Done)
+}
+
+fn is_global(one: &v1::TaskMove, snapshot: &v1::Snapshot) -> bool {
+    snapshot.services.iter().any(|s| s.key == one.service && s.global)
+}
+
+/// Names the volumes that will move, and expects their tasks to follow them.
+fn plan_with_volumes(
+    session: &mut Session,
+    plan: &mut [v1::TaskMove],
+    snapshot: &v1::Snapshot,
+    node: &str,
+) -> Result<(), Failure> {
+    for volume in evacuate::movable(snapshot, node) {
+        session.terminal.line(&format!("volume {} moves to another node", title(volume)))?;
+        let mounts = |one: &v1::TaskMove| one.service.as_ref().is_some_and(|key| volume.services.contains(&full(key)));
+        for one in plan.iter_mut().filter(|one| one.stays && mounts(one)) {
+            (one.stays, one.note) = (false, "moves with its volumes".to_owned());
+        }
+    }
+    // Global tasks stay only while others do.
+    if plan.iter().filter(|one| one.stays).all(|one| is_global(one, snapshot)) {
+        for one in plan.iter_mut().filter(|one| one.stays) {
+            (one.stays, one.note) = (false, "global: stops last".to_owned());
+        }
+    }
+    Ok(())
+}
+
+async fn move_volumes(
+    session: &mut Session,
+    client: &Client,
+    args: &NodeDrainArgs,
+    node: &str,
+    hostname: &str,
+) -> Result<(), Failure> {
+    let staying = evacuate::run(session, client, node, !args.waiting.no_wait).await?;
+    if args.partial {
+        return Ok(());
+    }
+    let hint = "the drain was not begun; --partial moves the other tasks and leaves these";
+    let plan = client.drain_plan(node).await?;
+    if let Err(failure) = all_can_leave(&plan, hostname) {
+        show(session, &plan)?;
+        return Err(failure.hint(hint));
+    }
+    // Jobs and stopped services have no task that would be in the plan.
+    if staying.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::refused(format!("volume{} {} cannot leave {hostname}", plural(staying.len()), staying.join(", ")))
+        .hint(hint))
 }
 
 pub async fn activate(session: &mut Session, nodes: &[String]) -> Result<Exit, Failure> {

@@ -12,6 +12,7 @@ use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream, WatchStream};
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
 
+use super::fake_copies::FakeCopies;
 use crate::args::Target;
 use crate::output::{Buffer, Terminal};
 use crate::paths::Places;
@@ -65,6 +66,7 @@ pub struct Fake {
 /// A test fixture: the fake server, a session connected to it, and the captured output.
 pub struct World {
     pub fake: Fake,
+    pub copies: FakeCopies,
     pub session: Session,
     pub out: Buffer,
     pub err: Buffer,
@@ -78,9 +80,12 @@ impl World {
         let fake = Fake { script: Arc::default(), snapshots: watch::Sender::new(snapshot) };
         let incoming = UnixListenerStream::new(UnixListener::bind(&socket).expect("can listen"));
         let service = control_server::ControlServer::new(fake.clone());
-        tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
+        let copies = FakeCopies::default();
+        tokio::spawn(
+            copies.add_to(tonic::transport::Server::builder().add_service(service)).serve_with_incoming(incoming),
+        );
         let (session, out, err) = session(dir.path().to_owned(), Some(socket));
-        World { fake, session, out, err, _dir: dir }
+        World { fake, copies, session, out, err, _dir: dir }
     }
 
     /// Writes the directory's Compose file.

@@ -7,11 +7,11 @@ use crate::args::{Format, GetArgs, Kind, Output, PsArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
-use crate::name::{self, Scope};
+use crate::name::{self, Scope, runs};
 use crate::output::json::{self, List, to_json, to_yaml};
 use crate::output::style::{DIM, paint};
 use crate::output::table::Table;
-use crate::output::views;
+use crate::output::{jobs, views, volumes};
 use crate::session::Session;
 
 const USAGE_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
@@ -70,7 +70,7 @@ async fn read(client: &Client, stale: bool) -> Result<v1::Snapshot, Failure> {
 
 async fn list(
     session: &mut Session,
-    selection: Selection,
+    mut selection: Selection,
     output: Output,
     watch: bool,
     stale: bool,
@@ -80,6 +80,11 @@ async fn list(
     if stale {
         let known = format!("this is one server's local state at revision {}; it may be stale", snapshot.revision);
         session.terminal.say(&format!("{} {known}", paint(DIM, "note:")));
+    }
+    // `jobs` was released as another word for projects.
+    if selection.kind == Kind::Jobs && runs::jobs(&snapshot).next().is_none() {
+        session.terminal.notes(["no project has `jobs`, so this lists the projects".to_owned()]);
+        selection.kind = Kind::Projects;
     }
     let shown = select(&selection, snapshot)?;
     if !watch {
@@ -95,6 +100,9 @@ async fn list(
             say_nothing(session, &selection);
         }
         session.terminal.print(&text)?;
+        if selection.kind == Kind::Volumes {
+            session.terminal.notes(shown.volumes.iter().flat_map(volumes::copy_problems));
+        }
         return Ok(Exit::Done);
     }
     follow(session, Watch::new(&client, "", 0), &selection, output).await
@@ -147,6 +155,8 @@ fn say_nothing(session: &mut Session, selection: &Selection) {
     let ctl = session.ctl();
     let next = match selection.kind {
         Kind::Nodes | Kind::Servers | Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts => String::new(),
+        Kind::Jobs => "; a Compose file defines them under `jobs`".to_owned(),
+        Kind::Runs => format!("; `{ctl} run JOB` starts one"),
         _ => format!("; apply a Compose file with `{ctl} apply`"),
     };
     session.terminal.say(&format!("no {what}{place}{next}"));
@@ -157,6 +167,8 @@ fn kind_word(kind: Kind) -> &'static str {
         Kind::Projects => "projects",
         Kind::Services => "services",
         Kind::Tasks => "tasks",
+        Kind::Jobs => "jobs",
+        Kind::Runs => "runs",
         Kind::Nodes => "nodes",
         Kind::Servers => "servers",
         Kind::Volumes => "volumes",
@@ -182,9 +194,16 @@ fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snaps
         }
         Kind::Services | Kind::Tasks => {
             let found = name::find(name, &selection.scope, &snapshot)?;
-            snapshot.services.retain(|s| s.key.as_ref() == Some(&found.key));
-            snapshot.tasks.retain(|t| t.service.as_ref() == Some(&found.key) && found.slot.is_none_or(|n| n == t.slot));
+            let job = runs::job(&snapshot, &found.key);
+            if job.is_some() && selection.kind == Kind::Services {
+                return Err(Failure::refused(format!("`{found}` is a job")).hint(format!("see `ctl get jobs {found}`")));
+            }
+            // A job's tasks are those of its runs.
+            let keys = job.map_or(vec![Some(found.key)], |job| runs::of(job).map(|run| Some(run.key())).collect());
+            snapshot.services.retain(|s| keys.contains(&s.key));
+            snapshot.tasks.retain(|t| keys.contains(&t.service) && found.slot.is_none_or(|n| n == t.slot));
         }
+        Kind::Jobs | Kind::Runs => narrow_to_job(name, selection, &mut snapshot)?,
         Kind::Nodes => {
             let known: Vec<String> =
                 snapshot.nodes.iter().filter_map(|n| Some(n.info.as_ref()?.hostname.clone())).collect();
@@ -208,6 +227,23 @@ fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snaps
         Kind::All => return Err(Failure::usage("`get all` takes no name").hint("narrow it with -p PROJECT")),
     }
     Ok(snapshot)
+}
+
+/// Among runs, the name may also be that of one run.
+fn narrow_to_job(name: &str, selection: &Selection, snapshot: &mut v1::Snapshot) -> Result<(), Failure> {
+    let key = name::find(name, &selection.scope, snapshot)?.key;
+    let run = runs::find(snapshot, &key).filter(|_| selection.kind == Kind::Runs);
+    let job = runs::job(snapshot, run.map_or(&key, |run| run.job)).cloned();
+    let mut service = job.ok_or_else(|| name::not_found("job", name).hint("see `ctl get jobs`"))?;
+    if let (Some(run), Some(job)) = (run, &mut service.job) {
+        job.runs = vec![run.record.clone()];
+    }
+    snapshot.services = vec![service];
+    Ok(())
+}
+
+fn services(snapshot: &v1::Snapshot) -> impl Iterator<Item = &v1::Service> {
+    snapshot.services.iter().filter(|service| service.job.is_none())
 }
 
 fn split_project(name: &str, scope: &Scope) -> (Option<String>, String) {
@@ -264,12 +300,20 @@ fn tables(kind: Kind, s: &v1::Snapshot, wide: bool) -> Vec<Table> {
         Kind::Projects => vec![views::projects(s)],
         Kind::Services => vec![views::services(s, wide)],
         Kind::Tasks => vec![views::processes(s, wide)],
+        Kind::Jobs => vec![jobs::table(s, wide)],
+        Kind::Runs => vec![jobs::runs_table(runs::all(s), s.at_unix_ms)],
         Kind::Nodes => vec![views::nodes(s, wide)],
         Kind::Servers => vec![views::servers(s, wide)],
         Kind::Volumes => vec![views::volumes(s, wide)],
         Kind::Events => vec![views::events(s, wide)],
         Kind::Audit | Kind::Routes | Kind::Alerts => Vec::new(),
-        Kind::All => vec![views::projects(s), views::services(s, wide), views::tasks(s, wide), views::volumes(s, wide)],
+        Kind::All => vec![
+            views::projects(s),
+            views::services(s, wide),
+            jobs::table(s, wide),
+            views::tasks(s, wide),
+            views::volumes(s, wide),
+        ],
     }
 }
 
@@ -277,11 +321,14 @@ fn names(kind: Kind, s: &v1::Snapshot) -> Vec<String> {
     let service = |s: &v1::Service| name::full(&s.key.clone().unwrap_or_default());
     match kind {
         Kind::Projects => s.projects.iter().map(|p| p.name.clone()).collect(),
-        Kind::Services | Kind::All => s.services.iter().map(service).collect(),
+        Kind::Services => services(s).map(service).collect(),
+        Kind::Jobs => runs::jobs(s).map(service).collect(),
+        Kind::Runs => runs::all(s).map(|run| name::full(&run.key())).collect(),
+        Kind::All => s.services.iter().map(service).collect(),
         Kind::Tasks => s.tasks.iter().map(views::task_name).collect(),
         Kind::Nodes => s.nodes.iter().filter_map(|n| Some(n.info.as_ref()?.hostname.clone())).collect(),
         Kind::Servers => s.servers.iter().map(|s| s.id.clone()).collect(),
-        Kind::Volumes => s.volumes.iter().map(crate::output::volumes::title).collect(),
+        Kind::Volumes => s.volumes.iter().map(volumes::title).collect(),
         Kind::Events => s.events.iter().map(|e| e.subject.clone()).collect(),
         Kind::Audit | Kind::Routes | Kind::Alerts => Vec::new(),
     }
@@ -305,8 +352,10 @@ fn structured(kind: Kind, s: &v1::Snapshot, form: Form) -> String {
     let at = s.revision;
     match kind {
         Kind::Projects => write(form, "ProjectList", at, s.projects.iter().map(json::Project::from).collect()),
-        Kind::Services => write(form, "ServiceList", at, s.services.iter().map(json::Service::from).collect()),
+        Kind::Services => write(form, "ServiceList", at, services(s).map(json::Service::from).collect()),
         Kind::Tasks => write(form, "TaskList", at, s.tasks.iter().map(json::Task::from).collect()),
+        Kind::Jobs => write(form, "JobList", at, runs::jobs(s).map(json::Job::from).collect()),
+        Kind::Runs => write(form, "RunList", at, runs::all(s).map(json::Run::from).collect()),
         Kind::Nodes => write(form, "NodeList", at, s.nodes.iter().map(json::Node::from).collect()),
         Kind::Servers => write(form, "ServerList", at, s.servers.iter().map(json::Server::from).collect()),
         Kind::Volumes => write(form, "VolumeList", at, s.volumes.iter().map(json::Volume::from).collect()),
@@ -314,10 +363,11 @@ fn structured(kind: Kind, s: &v1::Snapshot, form: Form) -> String {
         Kind::Events => write(form, "EventList", at, s.events.iter().map(json::Event::from).collect()),
         Kind::All => {
             let projects = s.projects.iter().map(|p| json::Any::Project(p.into()));
-            let services = s.services.iter().map(|v| json::Any::Service(Box::new(v.into())));
+            let jobs = runs::jobs(s).map(|job| json::Any::Job(Box::new(job.into())));
+            let services = services(s).map(|v| json::Any::Service(Box::new(v.into())));
             let tasks = s.tasks.iter().map(|t| json::Any::Task(Box::new(t.into())));
-            let volumes = s.volumes.iter().map(|v| json::Any::Volume(v.into()));
-            write(form, "List", at, projects.chain(services).chain(tasks).chain(volumes).collect())
+            let volumes = s.volumes.iter().map(|v| json::Any::Volume(Box::new(v.into())));
+            write(form, "List", at, projects.chain(services).chain(jobs).chain(tasks).chain(volumes).collect())
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::host::processes::{self, Launch};
 use crate::host::supervisor::{Started, Supervisor};
 use crate::host::survey::is_own;
 use crate::host::units::UnitConfig;
-use crate::host::{agent_files, files, saved_flags, systemd};
+use crate::host::{agent_files, files, restic, saved_flags, systemd};
 use crate::session::Session;
 
 pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -95,6 +95,13 @@ pub(super) async fn check(host: &Supervisor, args: &HostArgs) -> Result<(), Fail
     checks::docker(args.docker.as_deref().or(of_units.as_deref()).unwrap_or(checks::DOCKER_DEFAULT)).await
 }
 
+/// Only on a new host: starting a member again must not wait for a package mirror.
+pub(super) fn prepare_backups(session: &mut Session, host: &Supervisor) {
+    if !agent_files::is_node(&host.layout) {
+        restic::install(&mut session.terminal, host);
+    }
+}
+
 /// Starts a server and its agent, and waits for their node.
 pub(super) async fn start_both(
     session: &mut Session,
@@ -104,6 +111,7 @@ pub(super) async fn start_both(
 ) -> Result<(), Failure> {
     let (layout, program) = (&host.layout, processes::program()?);
     processes::make_dirs(layout)?;
+    prepare_backups(session, host);
     let flags = agent_flags(host, args)?;
     let change = UnitChange::begin(host, &program, |config| {
         config.set_server(plan.listen, &flags, plan.servers, plan.token);

@@ -7,7 +7,7 @@ use crate::exit::{Exit, Failure, cannot};
 use crate::host::install::Installation;
 use crate::host::layout::Role;
 use crate::host::supervisor::Supervisor;
-use crate::host::{agent_files, processes, systemd};
+use crate::host::{agent_files, processes, restic, systemd};
 use crate::session::Session;
 
 /// The installation, and unless that is only staged below `DESTDIR`, what runs it.
@@ -31,6 +31,7 @@ pub fn install(session: &mut Session, args: &InstallArgs) -> Result<Exit, Failur
             config.forbid_server();
         }
         systemd::write_config(&config)?;
+        restic::install(&mut session.terminal, &host);
     }
     session.terminal.line(&format!(
         "installed wherry {} as {}",

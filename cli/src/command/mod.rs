@@ -6,11 +6,13 @@ mod alert_list;
 pub mod apply;
 pub mod audit;
 pub mod backup;
+pub mod backups;
 pub mod build;
 pub mod check;
 pub mod completion;
 pub mod config;
 pub mod context;
+mod copy_progress;
 pub mod cp;
 pub mod delete;
 pub mod describe;
@@ -21,6 +23,7 @@ pub mod events;
 pub mod exec;
 pub mod gateway;
 pub mod get;
+mod job_run;
 pub mod lifecycle;
 pub mod logs;
 mod middleware;
@@ -75,9 +78,15 @@ mod audit_tests;
 #[cfg(test)]
 mod check_tests;
 #[cfg(test)]
+mod copies_tests;
+#[cfg(test)]
 mod events_tests;
 #[cfg(test)]
 pub(crate) mod fake;
+#[cfg(test)]
+mod fake_copies;
+#[cfg(test)]
+mod job_tests;
 #[cfg(test)]
 mod plan_tests;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! Changes nothing, and any server can answer. The server simulates the apply on a copy of its state.
 
-use proto::spec::DirectoryMode;
+use proto::spec::{DirectoryMode, ProjectSpec};
 use proto::states::ServiceChange;
 use proto::v1;
 
@@ -12,8 +12,8 @@ use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::output::json::{self, to_json, to_yaml};
 use crate::output::plan::{PlanDetail, page};
-use crate::output::shell_word;
 use crate::output::style::{DIM, paint};
+use crate::output::{shell_word, timetable};
 use crate::session::Session;
 use crate::ship::Purpose;
 use crate::ship::paths::PathReport;
@@ -25,13 +25,16 @@ struct Document<'a> {
     plan: json::Plan,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     paths: &'a [PathReport],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    schedules: &'a [timetable::Entry],
 }
 
 pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure> {
     let loaded = manifest_loader::load(session, &args.manifest)?;
     let client = session.client().await?;
     let prepared = Box::pin(submit::prepare(session, &client, &loaded, &args.ship, Purpose::Plan, true)).await?;
-    let answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await?;
+    let mut answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await?;
+    omit_replicas_of_jobs(&mut answer, &prepared.spec);
     session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
     show(session, &prepared, &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
@@ -41,6 +44,14 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
     }
     let is_fine = is_nothing && answer.unplaced.is_empty();
     Ok(if args.exit_code && !is_fine { Exit::Refused } else { Exit::Done })
+}
+
+/// A service that becomes a job keeps the line, since its replicas do go away.
+fn omit_replicas_of_jobs(answer: &mut v1::PlanProjectResponse, spec: &ProjectSpec) {
+    let is_job = |name: &str| spec.services.iter().any(|(own, s)| own.as_str() == name && s.job.is_some());
+    for difference in answer.differences.iter_mut().filter(|difference| is_job(&difference.service)) {
+        difference.fields.retain(|field| field.field != "deploy.replicas" || field.before.is_some());
+    }
 }
 
 fn is_nothing(answer: &v1::PlanProjectResponse) -> bool {
@@ -57,16 +68,18 @@ fn show(
     let (project, paths) = (prepared.spec.name.as_str(), &prepared.paths);
     let lines: String = paths.iter().map(|one| format!("{} {}\n", one.path, one.detail)).collect();
     let before = if lines.is_empty() { lines } else { lines + "\n" };
+    let schedules = &timetable::of(&prepared.spec, crate::time::now_ms());
+    let after = timetable::text(schedules);
     let text = match form {
-        Format::Json => to_json(&Document { plan: json::Plan::of(project, answer), paths }),
-        Format::Yaml => to_yaml(&Document { plan: json::Plan::of(project, answer), paths }),
+        Format::Json => to_json(&Document { plan: json::Plan::of(project, answer), paths, schedules }),
+        Format::Yaml => to_yaml(&Document { plan: json::Plan::of(project, answer), paths, schedules }),
         Format::Name => {
             let applied = answer.apply.clone().unwrap_or_default();
             let changed = applied.services.iter().filter(|s| s.change() != Some(ServiceChange::Unchanged));
             changed.map(|s| format!("{project}/{}\n", s.service)).collect()
         }
-        Format::Table => before + &page(project, answer, PlanDetail::Within(session.terminal.width)),
-        Format::Wide => before + &page(project, answer, PlanDetail::Whole),
+        Format::Table => before + &page(project, answer, PlanDetail::Within(session.terminal.width)) + &after,
+        Format::Wide => before + &page(project, answer, PlanDetail::Whole) + &after,
     };
     Ok(session.terminal.print(&text)?)
 }

@@ -155,6 +155,7 @@ impl Judge {
         let mut lines: Vec<Line> = Vec::new();
         for (name, replicas) in &self.goal.services {
             lines.push(match self.service(snapshot, name) {
+                Some(service) if service.job.is_some() => continue,
                 Some(service) => self.line(snapshot, service, now_ms),
                 None => line(name, "pending", format!("0/{replicas}"), ""),
             });

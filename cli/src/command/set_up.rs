@@ -52,7 +52,7 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
         // The address by which this machine has reached the host is one that it can reach.
         let of_ssh = host.ssh.address.filter(|ip| ip.is_ipv4() && !ip.is_loopback() && host.report.listen.is_none());
         flags.extend(listen.or(of_ssh).map(|ip| format!("--listen={ip}")));
-        let program = install(&host)?;
+        let program = install(session, &host)?;
         flags.extend(keep_flags(&host.report, &args.host));
         flags.extend((!host.report.keeps_early_program()).then(|| "--no-token".to_owned()));
         session.terminal.say(&format!("{destination}: starting the server and the agent"));
@@ -172,7 +172,7 @@ async fn join(
         flags.push("--allow=cluster".to_owned());
     }
     flags.extend(keep_flags(&host.report, &args.host));
-    let program = install(host)?;
+    let program = install(session, host)?;
     session.terminal.say(&format!("{}: joining", host.name()));
     // Also for a server that has one: with its token, `join` starts both programs.
     let kind = if args.server || is_server { "server" } else { "agent" };
@@ -188,9 +188,12 @@ async fn join(
 }
 
 /// Installs the copy, unless the host is a member with a program. Returns the program to run.
-fn install(host: &RemoteHost) -> Result<String, Failure> {
+fn install(session: &mut Session, host: &RemoteHost) -> Result<String, Failure> {
     if !host.report.is_member() || !host.report.is_installed {
-        host.change(&host.copy(), &["cluster", "install"], &[], "")?;
+        let said = host.change(&host.copy(), &["cluster", "install"], &[], "")?.err;
+        for line in said.lines().filter(|line| line.contains("restic")) {
+            session.terminal.say(&format!("{}: {line}", host.name()));
+        }
     }
     Ok(host.report.program.clone())
 }

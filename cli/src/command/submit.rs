@@ -68,6 +68,7 @@ pub async fn prepare(
     session.terminal.notes(&loaded.notices);
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args, purpose };
+    check_schedules_are_known(client, cluster, &loaded.spec).await?;
     let stored = stored_secrets(session, cluster, loaded)?;
     if cfg!(windows) && !cluster.can_ship && !loaded.relative_paths.is_empty() {
         return Err(Failure::refused("this cluster takes no uploads, and a Windows path means nothing on its nodes")
@@ -96,6 +97,19 @@ pub async fn prepare(
         spec = Box::pin(paths.send(session, shipment, &spec)).await?;
     }
     Ok(Prepared { spec, paths: reports, grants, lacks_grants })
+}
+
+/// An older server would ignore these fields: no job would run, and no copy be made.
+async fn check_schedules_are_known(client: &Client, cluster: &Deployment, spec: &ProjectSpec) -> Result<(), Failure> {
+    let has_some = !spec.copies.is_empty() || spec.services.values().any(|service| service.job.is_some());
+    // Early builds of 0.3.0 lack them too, which only an admin's call can tell.
+    if has_some && (!cluster.is_recent || cluster.is_admin && client.backup_targets().await?.is_none()) {
+        let upgrade = if cluster.is_dev { "ctl dev --detach --upgrade" } else { "ctl cluster upgrade" };
+        let failure =
+            Failure::refused("this cluster is too old for jobs, standby copies and backups; nothing was sent");
+        return Err(failure.hint(format!("upgrade it with `{upgrade}`")));
+    }
+    Ok(())
 }
 
 type Digests = BTreeMap<(BlobKind, String), BlobDigest>;

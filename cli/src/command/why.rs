@@ -9,7 +9,7 @@ use crate::args::{WhyArgs, WhyKind};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::thing::Thing;
-use crate::name::{self, Scope, full};
+use crate::name::{self, Scope, full, runs};
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::table::{one_line, wrap};
 use crate::session::Session;
@@ -22,6 +22,10 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     let scope = manifest_loader::scope(session, &args.scope);
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
+    // `ctl why job db` still asks whether a service that is called `job` reaches db.
+    let is_caller = |word: &&str| ["job", "run"].contains(word) && name::find(word, &scope, &snapshot).is_ok();
+    let caller = args.words.first().map(String::as_str).filter(is_caller).filter(|word| *word != name);
+    let kind = caller.map(WhyKind::Reach).or(kind);
     let (thing, others) = match meant(kind, name, &scope, &snapshot) {
         found
             if kind == Some(WhyKind::Route)
@@ -125,6 +129,10 @@ fn more(thing: &Thing, snapshot: &v1::Snapshot) -> String {
     match thing {
         Thing::Project(name) => format!("ps -p {name}"),
         Thing::Node { host, .. } => format!("describe node {host}"),
+        Thing::Service(found) if runs::job(snapshot, &found.key).is_some() => format!("get runs {found}"),
+        Thing::Service(found) if runs::find(snapshot, &found.key).is_some_and(|run| run.had_container()) => {
+            format!("logs --tail 50 {found}")
+        }
         Thing::Service(found) => {
             let is_it =
                 |t: &&v1::Task| t.service.as_ref() == Some(&found.key) && found.slot.is_none_or(|slot| t.slot == slot);

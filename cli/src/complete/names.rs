@@ -6,8 +6,8 @@
 use proto::v1;
 
 use super::ask::ClusterNames;
-use crate::name::full;
 use crate::name::kind::NameKind;
+use crate::name::{full, runs};
 
 /// The names that start with `typed`, sorted, each with its state as the description.
 pub fn offered(want: NameKind, typed: &str, known: &ClusterNames) -> Vec<(String, String)> {
@@ -17,10 +17,14 @@ pub fn offered(want: NameKind, typed: &str, known: &ClusterNames) -> Vec<(String
         NameKind::Scaled => {
             services(typed, known).into_iter().map(|(name, state)| (format!("{name}="), state)).collect()
         }
-        NameKind::Slots => [services(typed, known), slots(typed, known)].concat(),
+        NameKind::Slots => [services(typed, known), slots(typed, known), run_names(typed, known)].concat(),
         NameKind::Anything => {
-            [services(typed, known), slots(typed, known), projects(snapshot), nodes(snapshot)].concat()
+            [services(typed, known), slots(typed, known), run_names(typed, known), projects(snapshot), nodes(snapshot)]
+                .concat()
         }
+        NameKind::Jobs => jobs(typed, known),
+        NameKind::Runs => [jobs(typed, known), run_names(typed, known)].concat(),
+        NameKind::Backups => [projects(snapshot), offered(NameKind::Volumes, typed, known)].concat(),
         NameKind::Projects => projects(snapshot),
         NameKind::Nodes => nodes(snapshot),
         NameKind::Servers => snapshot.servers.iter().map(|s| (s.id.clone(), s.role.clone())).collect(),
@@ -54,6 +58,23 @@ fn services(typed: &str, known: &ClusterNames) -> Vec<(String, String)> {
     for service in &known.snapshot.services {
         let Some(key) = &service.key else { continue };
         names.extend(ways(key, typed, known).into_iter().map(|name| (name, service.state.clone())));
+    }
+    names
+}
+
+fn jobs(typed: &str, known: &ClusterNames) -> Vec<(String, String)> {
+    let keys = runs::jobs(&known.snapshot).filter_map(|job| job.key.as_ref());
+    keys.flat_map(|key| ways(key, typed, known)).map(|name| (name, "job".to_owned())).collect()
+}
+
+/// Like slots, runs appear only once the name of their job has been typed past.
+fn run_names(typed: &str, known: &ClusterNames) -> Vec<(String, String)> {
+    let mut names = Vec::new();
+    for run in runs::all(&known.snapshot) {
+        for job in ways(run.job, typed, known).into_iter().filter(|job| !job.starts_with(typed)) {
+            let name = if job.contains('/') { full(&run.key()) } else { run.record.name.clone() };
+            names.push((name, run.record.state.clone()));
+        }
     }
     names
 }

@@ -8,6 +8,7 @@ pub mod files;
 pub mod install;
 pub mod layout;
 pub mod processes;
+pub mod restic;
 pub mod saved_flags;
 pub mod supervisor;
 pub mod survey;

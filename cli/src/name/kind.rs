@@ -16,6 +16,11 @@ pub enum NameKind {
     OfKind,
     Servers,
     Volumes,
+    Jobs,
+    /// A job or one of its runs.
+    Runs,
+    /// A project or a volume.
+    Backups,
     /// A dev cluster of this user.
     DevClusters,
 }
@@ -32,6 +37,8 @@ impl NameKind {
             "project" | "projects" | "proj" => Some(NameKind::Projects),
             "service" | "services" | "svc" => Some(NameKind::Services),
             "task" | "tasks" | "all" => Some(NameKind::Slots),
+            "job" | "jobs" => Some(NameKind::Jobs),
+            "run" | "runs" => Some(NameKind::Runs),
             "node" | "nodes" | "no" => Some(NameKind::Nodes),
             "server" | "servers" => Some(NameKind::Servers),
             "volume" | "volumes" | "vol" => Some(NameKind::Volumes),

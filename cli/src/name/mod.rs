@@ -3,6 +3,7 @@
 //! Pure. An ambiguous name is an error that lists the candidates.
 
 pub mod kind;
+pub mod runs;
 pub mod thing;
 
 use proto::names::TypedName;
@@ -52,10 +53,16 @@ pub fn parse(text: &str) -> Result<TypedName, Failure> {
     })
 }
 
-/// Resolves `text` to a service or slot.
+/// Resolves `text` to a service, a slot, a job or a run.
 pub fn find(text: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<ResolvedName, Failure> {
     let mut typed = parse(text)?;
-    let keys: Vec<&v1::ServiceKey> = snapshot.services.iter().filter_map(|s| s.key.as_ref()).collect();
+    let mut keys: Vec<&v1::ServiceKey> = snapshot.services.iter().filter_map(|s| s.key.as_ref()).collect();
+    let runs = Vec::from_iter(runs::all(snapshot).filter(|run| text.ends_with(&run.record.name)).map(|run| run.key()));
+    for run in &runs {
+        if !keys.contains(&run) {
+            keys.push(run);
+        }
+    }
     // `api-v1.2` may be the second replica of `api-v1`, or a service of that name.
     let whole = text.rsplit('/').next().unwrap_or(text);
     if let (Some(_), Ok(service)) = (typed.slot, whole.parse())

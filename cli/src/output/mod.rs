@@ -3,6 +3,7 @@
 //! Never talks to a server. `Terminal` is the only way a command writes, so that tests read what a user would.
 
 pub mod findings;
+pub mod jobs;
 pub mod json;
 pub mod plan;
 pub mod port_runs;
@@ -10,6 +11,7 @@ pub mod progress;
 pub mod size;
 pub mod style;
 pub mod table;
+pub mod timetable;
 pub mod usage;
 pub mod views;
 pub mod volumes;

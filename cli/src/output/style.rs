@@ -24,10 +24,11 @@ pub const PALETTE: [Style; 6] = [
 /// The colour for a state of any kind of object.
 pub fn of_state(state: &str) -> Style {
     match state {
-        "ready" | "running" | "complete" | "healthy" | "in-use" | "leader" | "follower" | "unchanged" | "done" => GOOD,
+        "ready" | "running" | "complete" | "healthy" | "in-use" | "leader" | "follower" | "unchanged" | "done"
+        | "succeeded" => GOOD,
         "failed" | "unhealthy" | "backing-off" | "lost" | "degraded" | "down" | "unreachable" | "rolled-back"
-        | "paused" | "unavailable" | "critical" | "firing" => BAD,
-        "idle" | "stopped" | "learner" | "superseded" | "waits" | "" => PLAIN,
+        | "paused" | "unavailable" | "critical" | "firing" | "timed-out" | "missed" => BAD,
+        "idle" | "stopped" | "learner" | "superseded" | "waits" | "cancelled" | "" => PLAIN,
         _ => MOVING,
     }
 }

@@ -67,7 +67,7 @@ pub fn projects(snapshot: &v1::Snapshot) -> Table {
 pub fn services(snapshot: &v1::Snapshot, wide: bool) -> Table {
     let titles = ["NAME", "STATE", "READY", "IMAGE", "PORTS", "GENERATION", "CURRENT", "AGE", "REASON"];
     let mut table = Table::new(&titles);
-    for s in &snapshot.services {
+    for s in snapshot.services.iter().filter(|s| s.job.is_none()) {
         let key = s.key.clone().unwrap_or_default();
         table.row(vec![
             full(&key).into(),
@@ -228,7 +228,7 @@ pub fn servers(snapshot: &v1::Snapshot, wide: bool) -> Table {
 }
 
 pub fn volumes(snapshot: &v1::Snapshot, wide: bool) -> Table {
-    let mut table = Table::new(&["NAME", "STATE", "NODE", "DOCKER NAME", "AGE"]);
+    let mut table = Table::new(&["NAME", "STATE", "NODE", "DOCKER NAME", "AGE", "STANDBY", "BACKUP"]);
     for v in &snapshot.volumes {
         let host = |n: &&v1::Node| n.info.as_ref().is_some_and(|i| i.id == v.node);
         let host = snapshot.nodes.iter().find(host).and_then(|n| n.info.as_ref()).map(|i| i.hostname.clone());
@@ -238,6 +238,8 @@ pub fn volumes(snapshot: &v1::Snapshot, wide: bool) -> Table {
             host.filter(|_| !wide).unwrap_or_else(|| v.node.clone()).into(),
             v.docker_name.as_str().into(),
             age_since(snapshot.at_unix_ms, v.created_at_unix_ms).into(),
+            super::volumes::last_copy(snapshot, &v.standby).into(),
+            super::volumes::last_copy(snapshot, &v.backup).into(),
         ]);
     }
     table

@@ -5,8 +5,8 @@ use proto::states::VolumeState;
 use proto::v1;
 
 use super::size::bytes;
-use super::table::{Cell, Table};
-use crate::time::age_since;
+use super::table::{Cell, Table, one_line};
+use crate::time::{age_since, ago};
 
 /// What commands call it: `PROJECT/NAME`, `PROJECT:/PATH`, or its name in Docker if it belongs to no project.
 pub fn title(volume: &v1::Volume) -> String {
@@ -39,8 +39,25 @@ pub fn describe_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
     format!("{} on {} ({})", title(volume), host(snapshot, volume), volume.state)
 }
 
+/// `40s ago on host-b`; empty for a volume without such copies.
+pub fn last_copy(snapshot: &v1::Snapshot, status: &Option<v1::CopyStatus>) -> String {
+    let Some(status) = status else { return String::new() };
+    status
+        .taken_at_unix_ms
+        .map_or("none yet".to_owned(), |at| format!("{} on {}", ago(snapshot.at_unix_ms, at), status.place))
+}
+
+/// What is wrong with a volume's standby copy and backup.
+pub fn copy_problems(volume: &v1::Volume) -> impl Iterator<Item = String> {
+    [("standby copy", &volume.standby), ("backup", &volume.backup)].into_iter().filter_map(|(what, status)| {
+        let problem = &status.as_ref()?.problem;
+        (!problem.is_empty()).then(|| one_line(&format!("{what} of {}: {problem}", title(volume))))
+    })
+}
+
 pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {
-    let titles = ["NAME", "STATE", "NODE", "DOCKER NAME", "SIZE", "OWNER", "AGE", "USED BY", "ALLOWED"];
+    let titles =
+        ["NAME", "STATE", "NODE", "DOCKER NAME", "SIZE", "OWNER", "AGE", "STANDBY", "BACKUP", "USED BY", "ALLOWED"];
     let columns = if wide { titles.len() } else { titles.len() - 1 };
     let mut table = Table::new(&titles[..columns]);
     let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
@@ -58,6 +75,8 @@ pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {
             size(volume).into(),
             or_dash(volume.owner.clone()).into(),
             age_since(snapshot.at_unix_ms, volume.created_at_unix_ms).into(),
+            last_copy(snapshot, &volume.standby).into(),
+            last_copy(snapshot, &volume.backup).into(),
             or_dash(users.join(", ")).into(),
             or_dash([&volume.shared_with[..], &volume.allowed_writers].concat().join(", ")).into(),
         ];

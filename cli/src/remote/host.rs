@@ -16,6 +16,7 @@ use crate::time::now_ms;
 
 /// Not /tmp, from which hardened hosts run no programs.
 const INCOMING: &str = "/usr/local/lib/wherry/incoming";
+const RESTIC_CHECK: &str = "restic";
 
 #[derive(Debug)]
 pub struct RemoteHost {
@@ -140,11 +141,15 @@ impl RemoteHost {
 
     /// Runs the commands that solve the host's problems, if the user agrees. Fails if an error remains.
     pub fn repair(&mut self, session: &mut Session, yes: bool) -> Result<(), Failure> {
+        // `cluster install` installs restic, and does not fail without it.
+        self.report.findings.retain(|finding| finding.check != RESTIC_CHECK);
         self.show_problems(session);
         let (shown, mut tried) = (self.report.findings.clone(), Vec::new());
         // One repair may uncover the next: Docker is installed, and then turns out not to run.
         loop {
-            let is_untried = |finding: &&Finding| !finding.command.is_empty() && !tried.contains(&finding.command);
+            let is_untried = |finding: &&Finding| {
+                finding.check != RESTIC_CHECK && !finding.command.is_empty() && !tried.contains(&finding.command)
+            };
             let Some(finding) = self.problems().find(is_untried).cloned() else { break };
             tried.push(finding.command.clone());
             if !shown.contains(&finding) {

@@ -17,6 +17,8 @@ pub struct Deployment {
     pub project: ProjectName,
     /// A cluster of `ctl dev`, which shares this machine's engine and files.
     pub is_dev: bool,
+    /// All its servers are of 0.3.0 or later.
+    pub is_recent: bool,
     /// Its servers and some agent know how to ship, and there is a need to.
     pub can_ship: bool,
     /// The present release, as far as it is about images, mounts and permissions.
@@ -60,6 +62,7 @@ impl Deployment {
         Ok(Deployment {
             project: project.clone(),
             is_dev,
+            is_recent,
             can_ship: is_recent && !is_dev && (nodes.is_empty() || nodes.iter().any(DeploymentNode::can_ship)),
             release: answer.release.map(ProjectSpec::try_from).transpose().map_err(unreadable)?,
             volumes: answer.volumes.into_iter().collect(),

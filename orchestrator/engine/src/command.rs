@@ -13,12 +13,14 @@ use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::model::copies::CopyChange;
 use super::model::gateway::GatewayChange;
+use super::model::job::JobStep;
 use super::model::{AlertChange, ArtifactChange, RecoveryStep, SettingsChange};
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
-use super::state::versions::{ALERTS, RECOVERY, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
+use super::state::versions::{ALERTS, RECOVERY, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
 use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL,
     PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
@@ -196,6 +198,10 @@ pub enum Command {
     ChangeSettings { project: Option<ProjectName>, change: SettingsChange },
     /// Changes alert channels and silences, or records alerts and their delivery.
     ChangeAlerts { change: AlertChange },
+    /// Starts the jobs whose time has come, and records what has become of their runs.
+    StepJobs { steps: Vec<(ServiceKey, JobStep)> },
+    /// Changes backup targets, or records and switches copies of volumes.
+    ChangeCopies { change: Box<CopyChange> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -258,6 +264,7 @@ impl Command {
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::UndoProject { .. } => UNDO_TO_SERVED,
             Command::ChangeAlerts { .. } => ALERTS,
+            Command::StepJobs { .. } | Command::ChangeCopies { .. } => SCHEDULES,
             Command::ChangeGateway { change: GatewayChange::Configure(set) } if set.contains_key("health-port") => {
                 ALERTS
             }

@@ -11,7 +11,8 @@
 //! 1. Data: `model`, `outcome`, `words` and `state`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
-//!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `gateway`, `isolation`, `images` and `adoption`.
+//!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `gateway`, `isolation`, `images`, `adoption`,
+//!    `dependency`, `jobs` and `copies`.
 //! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
 //!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
 //! 5. Views for operators: `explain` and `preview`.
@@ -24,13 +25,16 @@ pub mod artifacts;
 pub mod assignment;
 pub mod certificates;
 pub mod command;
+pub mod copies;
 mod data_assignment;
+mod dependency;
 pub mod endpoint;
 pub mod explain;
 pub mod failover;
 pub mod gateway;
 pub mod images;
 pub mod isolation;
+pub mod jobs;
 pub mod lease;
 mod local_hosts;
 pub mod model;
@@ -60,6 +64,6 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::{
-    ALERTS, FAILOVER, FIRST_RELEASE, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, SHIPPING, SHUTDOWNS,
-    SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
+    ALERTS, FAILOVER, FIRST_RELEASE, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, SCHEDULES, SHIPPING,
+    SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
 };

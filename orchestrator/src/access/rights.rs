@@ -171,6 +171,17 @@ calls! {
         TestChannel          No  No  Yes No  No  No  Leader       TestChannelRequest      |_| Nothing;
         Silence              No  No  Yes Own No  No  Leader       SilenceRequest          |r| One(r.subject.split('/').next().unwrap_or_default());
     }
+    "wherry.v1.Copies" {
+        MoveVolumes          No  No  Yes No  No  No  LeaderWatch  MoveVolumesRequest      |r| One(&r.project);
+        PromoteVolume        No  No  Yes No  No  No  LeaderWatch  PromoteVolumeRequest    |r| One(&r.project);
+        PutBackupTarget      No  No  Yes No  No  No  LeaderWatch  PutBackupTargetRequest  |_| Nothing;
+        RemoveBackupTarget   No  No  Yes No  No  No  Leader       RemoveBackupTargetRequest |_| Nothing;
+        GetBackupTargets     No  No  Yes No  No  No  Leader       GetBackupTargetsRequest |_| Nothing;
+        ListBackups          No  No  Yes Own Own No  Leader       ListBackupsRequest      |r| Filter(&mut r.project);
+        RunBackup            No  No  Yes Own No  No  LeaderWatch  RunBackupRequest        |r| Filter(&mut r.project);
+        RestoreBackup        No  No  Yes No  No  No  LeaderWatch  RestoreBackupRequest    |_| Nothing;
+        VerifyBackups        No  No  Yes No  No  No  LeaderWatch  VerifyBackupsRequest    |_| Nothing;
+    }
     "wherry.v1.Services" {
         ChangeLifecycle      No  No  Yes Own No  No  Leader       ChangeLifecycleRequest  |r| One(&r.project);
         Run                  No  No  Yes Own No  No  Leader       RunRequest              |r| service(r.service.as_ref());

@@ -27,7 +27,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::engine::explain::alerts::{Moment, conditions, steps};
 use crate::engine::model::AlertChange;
-use crate::engine::{Command, Outcome, State};
+use crate::engine::{Command, State};
+use crate::leading;
 use crate::membership::{self, ANSWERED_WITHIN};
 use crate::pki::sealer::Sealer;
 use crate::raft::{Clock, RaftHandle};
@@ -48,15 +49,7 @@ pub struct Alerting {
 
 impl Alerting {
     pub async fn run(self, stop: CancellationToken) {
-        let mut leadership = self.raft.leadership();
-        loop {
-            let leads = leadership.borrow_and_update().leading().is_some();
-            tokio::select! {
-                () = stop.cancelled() => return,
-                changed = leadership.changed() => if changed.is_err() { return },
-                () = self.lead(), if leads => {}
-            }
-        }
+        leading::in_each_term(&self.raft, stop, || self.lead()).await;
     }
 
     pub fn moment(&self, state: &State) -> Moment {
@@ -84,7 +77,7 @@ impl Alerting {
             drop(before);
             if senders.is_empty() {
                 if states.changed().await.is_err() {
-                    return std::future::pending().await;
+                    return;
                 }
                 continue;
             }
@@ -110,10 +103,6 @@ impl Alerting {
 
     /// Returns whether it was committed. State shows it by then.
     async fn record(&self, change: AlertChange) -> bool {
-        let applied = Box::pin(self.raft.propose(None, Command::ChangeAlerts { change })).await;
-        let Ok(Outcome::Done { revision, .. }) = applied.map(|applied| applied.outcome) else {
-            return false;
-        };
-        self.raft.state().wait_for(|state| state.revision() >= revision).await.is_ok()
+        leading::commit(&self.raft, Command::ChangeAlerts { change }).await.is_ok()
     }
 }

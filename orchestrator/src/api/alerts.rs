@@ -160,6 +160,7 @@ fn is_of_cluster(state: &State, subject: &str) -> bool {
     state.nodes().any(|node| node.info.hostname == subject)
         || state.servers().any(|server| state.server_name(server) == subject)
         || state.gateway().certificates.contains_key(subject)
+        || state.backup_target(subject).is_some()
 }
 
 fn is_subject(state: &State, subject: &str) -> bool {
@@ -167,6 +168,7 @@ fn is_subject(state: &State, subject: &str) -> bool {
         || is_of_cluster(state, subject)
         || state.projects().any(|project| project.name.as_str() == subject)
         || state.services().any(|service| service.key.to_string() == subject)
+        || state.volumes().any(|volume| volume.key.title() == subject)
 }
 
 fn alert_view(alert: &Alert, state: AlertState, since_unix_ms: u64) -> v1::Alert {

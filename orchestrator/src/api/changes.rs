@@ -53,7 +53,8 @@ impl Api {
         if !request.grant.is_empty() {
             return Err(super::refusal::wrong_field("grant", "is only for a plan", "see `Projects.SetPermissions`"));
         }
-        let (command, notices) = spec::admit(request, &self.present(), call)?;
+        let (command, mut notices) = spec::admit(request, &self.present(), call)?;
+        notices.extend(spec::advice(&command, &self.present(), self.place.dev));
         let mut response = applied(self.change_anywhere(call, id, command).await?)?;
         response.notices.extend(notices);
         Ok(response)

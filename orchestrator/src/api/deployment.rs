@@ -59,6 +59,7 @@ fn outline(spec: &ProjectSpec) -> ProjectSpec {
         volumes: Default::default(),
         networks: Default::default(),
         directories: spec.directories.clone(),
+        copies: Default::default(),
     }
 }
 

@@ -8,6 +8,7 @@ mod artifacts;
 mod audit;
 mod blobs;
 mod changes;
+mod copies;
 mod deployment;
 mod difference;
 mod events;
@@ -28,6 +29,7 @@ mod recovery;
 mod refusal;
 mod rollout;
 mod rotation;
+mod schedule_views;
 mod servers;
 mod services;
 mod snapshot;
@@ -54,6 +56,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{CallContext, admit, admit_change};
 use crate::artifacts::Artifacts;
+use crate::copies::Copier;
 use crate::engine::{Command, Outcome, State};
 use crate::forward::Forward;
 use crate::pki::certificates::AuthorityWatch;
@@ -72,6 +75,7 @@ pub struct Api {
     state: watch::Receiver<Arc<State>>,
     switchboard: Switchboard,
     artifacts: Artifacts,
+    copier: Copier,
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
@@ -101,6 +105,7 @@ pub struct ApiContext {
     /// Routes log and image requests to agents.
     pub switchboard: Switchboard,
     pub artifacts: Artifacts,
+    pub copier: Copier,
     pub sealer: Arc<Sealer>,
     /// The cluster's certificate authority, once it exists.
     pub authority: AuthorityWatch,
@@ -117,7 +122,7 @@ pub struct ApiContext {
 
 impl Api {
     pub fn new(raft: RaftHandle, place: ServerSelf, around: ApiContext) -> Api {
-        let ApiContext { switchboard, artifacts, sealer, authority, clock, trouble, forward, stop } = around;
+        let ApiContext { switchboard, artifacts, copier, sealer, authority, clock, trouble, forward, stop } = around;
         let (state, views) = (raft.state(), views::Views::default());
         let audited_forwards = streams::AuditedForwards::default();
         Api {
@@ -126,6 +131,7 @@ impl Api {
             audited_forwards,
             switchboard,
             artifacts,
+            copier,
             sealer,
             authority,
             clock,

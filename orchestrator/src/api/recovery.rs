@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 use super::changes::changed;
 use super::{Answer, Api, Flow};
 use crate::access::{admit, admit_change};
-use crate::engine::model::{RecoveryStep, RotationPhase};
+use crate::engine::model::RecoveryStep;
 use crate::engine::{Command, State, adoption, preview};
 use crate::restore::backup_file;
 
@@ -53,11 +53,7 @@ impl Recovery for Api {
 }
 
 fn parts(state: &State) -> Result<Vec<v1::BackupPart>, Status> {
-    // Neither the key file from before a rotation nor the one from after it would open this backup.
-    if state.sealing().rotation.as_ref().is_some_and(|rotation| rotation.phase == RotationPhase::Resealing) {
-        return Err(Status::failed_precondition("secrets are being sealed with a new key; try again in a moment"));
-    }
-    let file = backup_file::encode(state).map_err(|e| Status::internal(e.to_string()))?;
+    let file = backup_file::of_running_cluster(state)?;
     let mut summary = Some(v1::BackupSummary {
         cluster: state.cluster().map(|id| id.to_string()).unwrap_or_default(),
         revision: state.revision().0,

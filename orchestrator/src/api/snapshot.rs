@@ -46,7 +46,7 @@ pub(super) fn snapshot(
             .zip(overlay_nodes(state))
             .map(|(n, overlay)| node_view(state, n, overlay.reached_by(), &ledger, wall))
             .collect(),
-        volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v)).collect(),
+        volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v, wall)).collect(),
         servers,
         events: events(state, project.as_ref(), request.events),
     })
@@ -76,6 +76,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         replicas: SlotSet::of(state, service).count(),
         global: service.is_global(),
         one_off: service.is_one_off(),
+        job: super::schedule_views::job(state, service),
         ready: counts.ready,
         current: counts.current,
         generation: service.generation,

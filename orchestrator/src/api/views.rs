@@ -72,7 +72,14 @@ mod tests {
         let service = ServiceSpec { container: Arc::new(container), ..ServiceSpec::default() };
         let services = BTreeMap::from([("web".parse().expect("a name"), service)]);
         let (volumes, networks) = (BTreeMap::new(), BTreeSet::new());
-        let spec = Box::new(ProjectSpec { name, services, volumes, networks, directories: Default::default() });
+        let spec = Box::new(ProjectSpec {
+            name,
+            services,
+            volumes,
+            networks,
+            directories: Default::default(),
+            copies: Default::default(),
+        });
         say(&mut state, Command::PutProject { spec, expected_release: None, prune: false });
         state
     }

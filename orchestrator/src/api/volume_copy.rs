@@ -1,17 +1,18 @@
-//! Opens the stream that reads or replaces a locked volume. Nothing reaches a node before the audit has it.
+//! Opens the stream that reads or replaces a volume. Nothing reaches a node before the audit has it.
 
 use crate::access::CallContext;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::id::NodeId;
 use proto::streams::{Action, Input};
-use proto::{label, v1};
+use proto::v1;
 use tonic::{Request, Status, Streaming};
 
 use super::nodes::named;
 use super::{Api, Flow};
 use crate::access::admit_change;
+use crate::copies::{capture_step, volume_labels};
+use crate::engine::copies::Group;
 use crate::engine::{Command, State, moves};
 
 impl Api {
@@ -53,6 +54,16 @@ pub(super) fn wrong_opening(expected: &str) -> Status {
 fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::CopyVolumeAction), Status> {
     let project = copy.project.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?;
     let key = state.key_called(&project, &copy.name, named(state, &copy.node)?);
+    if copy.live {
+        let volume = state.volume(&key).filter(|_| !copy.write);
+        let volume = volume.ok_or_else(|| {
+            Status::failed_precondition("only a volume that a task has used can be read live; leave out --live")
+        })?;
+        let group = Group::of_one(volume);
+        group.check_readable(state).map_err(Status::failed_precondition)?;
+        let capture = Some(capture_step(state, &group, v1::CaptureMode::Paused));
+        return Ok((key.node, v1::CopyVolumeAction { docker_name: volume.docker_name.clone(), capture, ..copy }));
+    }
     let volume = state.volume(&key).filter(|volume| volume.locked_until.is_some());
     let volume = volume.ok_or_else(|| Status::failed_precondition("the volume does not exist, or is not locked"))?;
     if !copy.write && state.is_missing(volume) {
@@ -68,11 +79,6 @@ fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::C
         let why = format!("the agent of {} cannot verify an archive; upgrade it first", state.node_name(node));
         return Err(Status::failed_precondition(why));
     }
-    let spec = state.services_of(&key.project).find_map(|service| service.volumes.get(&key.name));
-    let mut labels: BTreeMap<String, String> = spec.map(|spec| spec.labels.clone()).unwrap_or_default();
-    labels.retain(|key, _| !key.starts_with("wherry."));
-    labels.insert(label::LABELS.to_owned(), label::VERSION.to_owned());
-    labels.insert(label::PROJECT.to_owned(), copy.project.clone());
-    labels.extend(state.cluster().map(|cluster| (label::CLUSTER.to_owned(), cluster.to_string())));
+    let labels = volume_labels(state, &key.project, &key.name);
     Ok((node, v1::CopyVolumeAction { docker_name: volume.docker_name.clone(), labels, ..copy }))
 }

@@ -19,7 +19,7 @@ const UNMANAGED_MAX: usize = 10_000;
 impl Api {
     pub(super) async fn volumes(&self, request: v1::ListVolumesRequest) -> v1::ListVolumesResponse {
         let state = self.present();
-        let mut response = list(&state, &request.project);
+        let mut response = list(&state, &request.project, self.clock.wall());
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let is_there = |volume: &&v1::Volume| request.sizes && volume.state() != Some(VolumeState::Missing);
         for volume in response.volumes.iter().filter(is_there) {
@@ -48,11 +48,13 @@ impl Api {
     }
 }
 
-fn list(state: &State, project: &str) -> v1::ListVolumesResponse {
+fn list(state: &State, project: &str, wall: proto::revision::Wall) -> v1::ListVolumesResponse {
     let is_asked = |owner: &str| project.is_empty() || owner == project;
     let recorded = state.volumes().filter(|volume| is_asked(volume.key.project.as_str()));
-    let mut response =
-        v1::ListVolumesResponse { volumes: recorded.map(|v| volume_view(state, v)).collect(), ..Default::default() };
+    let mut response = v1::ListVolumesResponse {
+        volumes: recorded.map(|v| volume_view(state, v, wall)).collect(),
+        ..Default::default()
+    };
     // Another copy of what a project mounts concerns it, whoever created that.
     let services = state.services().filter(|service| is_asked(service.key.project.as_str()));
     let tying = services.flat_map(|service| state.needs(service)).filter(|need| !need.is_path() || need.writes);

@@ -2,14 +2,18 @@
 
 use proto::id::NodeId;
 use proto::inventory::Found;
+use proto::revision::Wall;
 use proto::states::VolumeState;
 use proto::v1;
 use std::collections::BTreeSet;
 
+use super::schedule_views::copy_status;
 use crate::engine::State;
+use crate::engine::explain::copies;
 use crate::engine::model::Volume;
+use crate::engine::model::copies::CopyKind;
 
-pub(super) fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
+pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Volume {
     let (key, slot) = (&volume.key, volume.key.slot());
     let tasks = Vec::from_iter(state.tasks_using(volume));
     let word = match (volume.removing, tasks.is_empty()) {
@@ -34,6 +38,9 @@ pub(super) fn volume_view(state: &State, volume: &Volume) -> v1::Volume {
         services: services.into_iter().collect(),
         kept: state.outlives_deletion(volume),
         primary: state.is_primary_among_others(volume),
+        needed: state.services_of(&key.project).any(|s| !s.removing && s.mounts(&volume.docker_name)),
+        standby: copies::status(state, volume, CopyKind::Standby, wall).map(copy_status),
+        backup: copies::status(state, volume, CopyKind::Backup, wall).map(copy_status),
         ..shared_fields(state, key.node, &volume.docker_name)
     }
 }

@@ -4,14 +4,24 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use tonic::Status;
 
 use crate::engine::State;
+use crate::engine::model::RotationPhase;
 use crate::raft::{self, CodecError};
 
 const HEADER: &[u8] = b"wherry backup\n";
 
 pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     Ok([HEADER, &raft::encode(state.version(), state)?].concat())
+}
+
+pub fn of_running_cluster(state: &State) -> Result<Vec<u8>, Status> {
+    // Neither the key file from before a rotation nor the one from after it would open this backup.
+    if state.sealing().rotation.as_ref().is_some_and(|rotation| rotation.phase == RotationPhase::Resealing) {
+        return Err(Status::failed_precondition("secrets are being sealed with a new key; try again in a moment"));
+    }
+    encode(state).map_err(|e| Status::internal(e.to_string()))
 }
 
 pub(super) fn read(path: &Path) -> anyhow::Result<State> {

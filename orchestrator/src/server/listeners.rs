@@ -8,6 +8,7 @@ use proto::v1::agent_streams_server::AgentStreamsServer;
 use proto::v1::agents_server::AgentsServer;
 use proto::v1::alerts_server::AlertsServer;
 use proto::v1::control_server::ControlServer;
+use proto::v1::copies_server::CopiesServer;
 use proto::v1::enrolment_server::EnrolmentServer;
 use proto::v1::history_server::HistoryServer;
 use proto::v1::projects_server::ProjectsServer;
@@ -187,6 +188,7 @@ fn with_api(routes: Routes, api: Api) -> Routes {
     let tasks = TasksServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
     let services = ServicesServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
     let history = HistoryServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
+    let routes = routes.add_service(CopiesServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(AlertsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(ProjectsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(crate::api::metrics::MetricsPages(api.clone()));

@@ -209,6 +209,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let (stuck, trouble) = rotation::trouble();
     let forward = Forward::new(raft.leadership(), peers.clone());
     let agreement = servers::Agreement::default();
+    let copier = crate::copies::Copier::new(raft.clone(), switchboard.clone(), sealer.clone(), clock.clone());
     let services = listeners::Services {
         api: Api::new(
             raft.clone(),
@@ -216,6 +217,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
             ApiContext {
                 switchboard: switchboard.clone(),
                 artifacts: artifacts.clone(),
+                copier: copier.clone(),
                 sealer: sealer.clone(),
                 authority: authority.clone(),
                 clock: clock.clone(),
@@ -253,6 +255,8 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(crate::image_ports::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(crate::artifacts::run(artifacts, stop.clone())),
+        tokio::spawn(copier.run(stop.clone())),
+        tokio::spawn(crate::jobs::run(raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(agreement.run(raft.clone(), peers.clone(), config.data_dir.clone(), stop.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),
         tokio::spawn(rotation::hold(raft.clone(), sealer.clone(), peers.clone(), stop.clone())),

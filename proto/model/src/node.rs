@@ -17,6 +17,10 @@ pub const FEATURE_FENCE: &str = "fence";
 pub const FEATURE_OVERLAY: &str = "overlay";
 /// Agent feature: it reports an `Inventory`, and honours the checks on a task's data.
 pub const FEATURE_VOLUMES: &str = "volumes";
+/// Agent feature: it copies volumes while they are in use, and keeps such copies.
+pub const FEATURE_COPIES: &str = "copies";
+/// The host has restic, in a version that the agent can use.
+pub const FEATURE_RESTIC: &str = "restic";
 /// The agent runs on a server's host, which `node.role == manager` asks for.
 pub const FEATURE_SERVER_HOST: &str = "server-host";
 /// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.

@@ -37,7 +37,14 @@ states! {
         DiskFilling = "disk-filling", Certificate = "certificate-not-renewed", RolledBack = "rolled-back",
         RolloutStuck = "rollout-stuck", OutOfMemory = "out-of-memory", CrashLoop = "crash-loop",
         NoReadyTask = "no-ready-task", ReplicasMissing = "replicas-missing", PortClosed = "port-closed",
-        PortTaken = "port-taken", Test = "test"
+        PortTaken = "port-taken", Test = "test", JobFailed = "job-failed", JobSkipped = "job-skipped",
+        JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed"
+    }
+    /// Of one run of a job. `Skipped`: an earlier run was active. `Missed`: no server led at its time. `Lost`: its node
+    /// was lost, so its outcome is unknown.
+    RunState {
+        Waiting = "waiting", Starting = "starting", Running = "running", Succeeded = "succeeded", Failed = "failed",
+        TimedOut = "timed-out", Cancelled = "cancelled", Skipped = "skipped", Missed = "missed", Lost = "lost"
     }
     /// `Critical` means that users are not served, or soon will not be.
     Severity { Warning = "warning", Critical = "critical" }
@@ -86,5 +93,11 @@ states! {
     /// What an apply does to a service. `Replaced` makes new containers, `Updated` does not.
     ServiceChange {
         Created = "created", Replaced = "replaced", Updated = "updated", Unchanged = "unchanged", Removed = "removed"
+    }
+}
+
+impl RunState {
+    pub fn is_active(self) -> bool {
+        matches!(self, RunState::Waiting | RunState::Starting | RunState::Running)
     }
 }

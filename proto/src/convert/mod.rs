@@ -59,6 +59,7 @@ mod endpoint;
 mod inventory;
 mod node;
 mod route;
+mod schedules;
 mod spec;
 mod states;
 mod status;

@@ -25,7 +25,7 @@ enumeration!(UpdateOrder { StartFirst, StopFirst });
 enumeration!(FailureAction { Rollback, Pause, Continue });
 enumeration!(DependencyCondition { Started, Healthy, Completed });
 
-mirror!(ProjectSpec { name: text, services: map, volumes: map, networks: set, directories: map });
+mirror!(ProjectSpec { name: text, services: map, volumes: map, networks: set, directories: map, copies: map });
 mirror!(ServiceSpec {
     container: via(container_to, container_from),
     replicas: same,
@@ -49,6 +49,7 @@ mirror!(ServiceSpec {
     links: via(links_to, links_from),
     connectivity: message_if,
     routes: list,
+    job: message_if,
     ; replica_count
 });
 mirror!(Failover { on_lost: word_if, lost_after_ms: same });

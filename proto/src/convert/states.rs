@@ -16,6 +16,7 @@ accessors! {
     Project.state: ServiceState,
     Service.state: ServiceState,
     Task.state: TaskState,
+    JobRun.state: RunState,
     Node.state: NodeState,
     Rollout.state: RolloutStatus,
     RolloutSlot.state: SlotState,

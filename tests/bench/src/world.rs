@@ -84,5 +84,6 @@ pub(super) fn project(index: u32, services: u32, replicas: u32) -> ProjectSpec {
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
         directories: Default::default(),
+        copies: Default::default(),
     }
 }

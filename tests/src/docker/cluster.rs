@@ -2,9 +2,10 @@
 
 use std::net::Ipv4Addr;
 
-use super::engine_kind::{EngineKind, Engines};
+use super::engine_kind::Engines;
 use super::host::Host;
 use super::netns::Netns;
+use super::private_engine::Options;
 use super::until_true;
 
 /// The switch's own address: the hosts' default gateway, and a client outside the cluster.
@@ -24,13 +25,13 @@ impl Cluster {
     }
 
     /// The same with one host of each of these kinds.
-    pub fn wired_with(kinds: &[EngineKind]) -> Cluster {
+    pub fn wired_with(kinds: &[impl Into<Options> + Clone + Sync]) -> Cluster {
         let switch = Netns::empty();
         switch.sh(&format!(
             "ip link add switch up address 02:00:00:00:00:fe type bridge; ip addr add {SWITCH}/24 dev switch"
         ));
         let hosts: Vec<Host> = std::thread::scope(|scope| {
-            let starting: Vec<_> = kinds.iter().map(|kind| scope.spawn(|| Host::bare(*kind))).collect();
+            let starting: Vec<_> = kinds.iter().map(|kind| scope.spawn(|| Host::bare(kind.clone()))).collect();
             starting.into_iter().map(|host| host.join().expect("its engine starts")).collect()
         });
         // Else each `apply` waits for a registry's name to time out.

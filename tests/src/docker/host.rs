@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::dev::{Said, gone, program, run};
 use super::engine_kind::EngineKind;
 use super::netns::Netns;
-use super::private_engine::PrivateEngine;
+use super::private_engine::{Options, PrivateEngine};
 use super::{until, until_true};
 
 #[derive(Debug)]
@@ -37,8 +37,8 @@ pub struct RunningTask {
 
 impl Host {
     /// A host on which nothing of Wherry runs yet.
-    pub fn bare(kind: EngineKind) -> Host {
-        let engine = PrivateEngine::start(kind);
+    pub fn bare(engine: impl Into<Options>) -> Host {
+        let engine = PrivateEngine::start(engine);
         let program = program().with_file_name("wherry");
         Host {
             net: Netns::named(engine.namespace()),

@@ -23,13 +23,16 @@ const CONTAINERD_SOCKET: &str = "cd.sock";
 /// Longest time that a daemon may take to start.
 const START_MAX: Duration = Duration::from_secs(40);
 
+/// For `Options::data_mb`: the data is in a plain directory, on the file system of temporary files.
+pub const ON_DISK: u32 = 0;
+
 /// How it differs from the usual.
 #[derive(Debug, Clone)]
 pub struct Options {
     pub kind: EngineKind,
     /// Containers outlive the engine's process.
     pub live_restore: bool,
-    /// Megabytes of its data.
+    /// Megabytes of memory for its data, or `ON_DISK`.
     pub data_mb: u32,
 }
 
@@ -68,7 +71,9 @@ impl PrivateEngine {
         std::fs::create_dir(private.data()).expect("a directory");
         let size = format!("size={}m,mode=711", private.options.data_mb);
         let data = private.data().display().to_string();
-        sh(&["mount", "-t", "tmpfs", "-o", &size, "wherry-test", &data]);
+        if private.options.data_mb != ON_DISK {
+            sh(&["mount", "-t", "tmpfs", "-o", &size, "wherry-test", &data]);
+        }
         sh(&["ip", "netns", "add", &private.name]);
         sh(&["ip", "-n", &private.name, "link", "set", "lo", "up"]);
         private.start_containerd();
@@ -268,6 +273,13 @@ impl PrivateEngine {
         kill_process(self.process(), Signal::KILL).expect("it runs until it is killed");
         self.wait();
         assert!(self.attempt(&["version"]).is_err(), "a kill counts only if it happened");
+    }
+
+    /// Kills everything on its host at once: the engine, its containers, and Wherry's programs.
+    #[track_caller]
+    pub fn destroy(&self) {
+        until_true("the host's processes are gone", || self.kill_processes() == 0);
+        assert!(self.attempt(&["version"]).is_err(), "a loss counts only if it happened");
     }
 
     fn wait(&mut self) {

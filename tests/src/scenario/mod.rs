@@ -1,12 +1,13 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery` and `alerts`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules` and `alerts`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
 mod alerts;
 mod data;
 mod hosts;
 mod recovery;
+mod schedules;
 mod show;
 mod spec;
 
@@ -229,11 +230,16 @@ impl World {
             volumes: BTreeMap::new(),
             networks: BTreeSet::new(),
             directories: Default::default(),
+            copies: Default::default(),
         };
         for line in block {
             let words: Vec<&str> = line.split_whitespace().collect();
             if let ["volume", key, options @ ..] = words.as_slice() {
                 spec.volumes.insert((*key).to_owned(), data::volume(options)?);
+                continue;
+            }
+            if let ["copies", key, options @ ..] = words.as_slice() {
+                spec.copies.insert((*key).to_owned(), schedules::policy(options)?);
                 continue;
             }
             let (name, options) = words.split_first().ok_or("a service needs a name")?;

@@ -1,8 +1,9 @@
 //! A service in a script: `web image=app:1 replicas=2 needs=db:healthy`.
 
 use proto::spec::{
-    Constraint, ContainerSpec, Dependency, DependencyCondition, FailureAction, HealthCheck, HealthSpec, Mount,
-    MountSource, PortMode, PortSpec, Probe, Protocol, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder,
+    Concurrency, Constraint, ContainerSpec, Cron, Dependency, DependencyCondition, FailureAction, HealthCheck,
+    HealthSpec, JobSchedule, JobSpec, Mount, MountSource, PortMode, PortSpec, Probe, Protocol, RestartPolicy,
+    ServiceMode, ServiceSpec, UpdateOrder,
 };
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "image" => container.image = value.to_owned(),
             "replicas" => spec.replicas = parse(value)?,
             "mode" if value == "global" => spec.mode = ServiceMode::Global,
+            "job" => (spec.replicas, spec.job) = (0, Some(job(value)?)),
             "cpu" => spec.reservations.cpu_millis = parse(value)?,
             "memory" => spec.reservations.memory_bytes = parse::<u64>(value)? << 20,
             "port" => spec.ports.push(port(value, PortMode::Ingress)?),
@@ -54,9 +56,9 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "spread" => spec.placement.spread.push(value.to_owned()),
             "max-per-node" => spec.placement.max_per_node = parse(value)?,
             "restart" if value == "no" => spec.restart = RestartPolicy::No,
-            "volume" => container.mounts.push(Mount {
+            "volume" | "second-volume" => container.mounts.push(Mount {
                 source: MountSource::Volume { name: value.to_owned(), nocopy: false, subpath: None },
-                target: "/data".to_owned(),
+                target: if option == "volume" { "/data" } else { "/second" }.to_owned(),
                 read_only: false,
                 selinux: None,
             }),
@@ -134,4 +136,26 @@ fn join(spec: &mut ServiceSpec, text: &str) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// A cron expression with `_` for its spaces.
+pub(super) fn cron(text: &str) -> Cron {
+    Cron { expression: text.replace('_', " "), timezone: String::new() }
+}
+
+/// `CRON|manual[,queue][,skip][,every-node][,retry][,TIMEOUT]`.
+fn job(text: &str) -> Result<JobSpec, String> {
+    let (words, mut job) = (Vec::from_iter(text.split(',')), JobSpec::default());
+    let mut schedule = JobSchedule { cron: cron(words[0]), ..JobSchedule::default() };
+    for word in &words[1..] {
+        match *word {
+            "queue" => schedule.concurrency = Concurrency::Queue,
+            "skip" => schedule.skips_missed = true,
+            "every-node" => job.every_node = true,
+            "retry" => job.retries += 1,
+            timeout => job.timeout_ms = Some(ms(timeout)?),
+        }
+    }
+    job.schedules.extend((words[0] != "manual").then_some(schedule));
+    Ok(job)
 }

@@ -4,6 +4,7 @@ mod council_sim;
 mod data_sim;
 mod fuzz;
 mod isolation;
+mod jobs_sim;
 mod keys;
 mod manifests;
 mod plan_is_apply;

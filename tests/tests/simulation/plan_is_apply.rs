@@ -53,6 +53,7 @@ fn project(parts: &[Part]) -> ProjectSpec {
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
         directories: Default::default(),
+        copies: Default::default(),
     };
     let names: Vec<ServiceName> = ["a", "b", "c", "d"].iter().map(|n| n.parse().expect("a name")).collect();
     for (at, part) in parts.iter().enumerate() {

@@ -3,6 +3,7 @@
 //! Missing output is reported and affects the exit code. `dev` uses the same printer.
 
 mod previous;
+mod run_output;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -16,11 +17,11 @@ use regex_automata::nfa::thompson;
 use regex_automata::util::syntax;
 
 use crate::args::LogsArgs;
-use crate::client::CallError;
 use crate::client::logs::Logs;
+use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
-use crate::name::{self, Scope, thing};
+use crate::name::{self, Scope, runs, thing};
 use crate::output::Terminal;
 use crate::output::style::{DIM, PALETTE, PLAIN, paint};
 use crate::session::Session;
@@ -30,6 +31,8 @@ use crate::time::rfc3339;
 const LINE_MAX_BYTES: usize = 16 << 20;
 const PARTIAL_MAX_BYTES: usize = 128 << 20;
 const PATTERN_MAX_BYTES: Option<usize> = Some(8 << 20);
+/// Lines may still be on their way when a run is over.
+const LAST_LINES_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
 pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure> {
     for text in &args.names {
@@ -43,45 +46,97 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
     let printer = Printer::of(args)?;
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
+    let as_typed = || previous::as_typed(&args.names, &scope).filter(|_| args.previous);
+    let mut targets = targets(&args.names, &scope, &snapshot).or_else(|unknown| as_typed().ok_or(unknown))?;
+    run_output::name_runs(&mut targets, &snapshot, args.follow)?;
     if args.previous {
-        return previous::run(session, &client, args, (&scope, &snapshot), printer).await;
+        return previous::run(session, &client, args, targets, printer).await;
     }
-    let targets = targets(&args.names, &scope, &snapshot)?;
-    let mut printer = printer.for_several(containers(&targets, &snapshot) > 1 || args.follow);
-    let query = v1::LogQuery { follow: args.follow, tail: args.tail, since_unix_ms: args.since, batched: true };
-    let mut logs = Logs::new(client, targets, query);
-    let mut missing = Vec::new();
-    let interrupt = tokio::signal::ctrl_c();
-    tokio::pin!(interrupt);
-    loop {
-        let lines = tokio::select! {
-            lines = logs.next() => lines,
-            _ = &mut interrupt => {
-                printer.finish(&mut session.terminal)?;
-                return Ok(if args.follow { Exit::Done } else { Exit::Interrupted });
-            }
-        };
-        match lines {
-            Ok(Some(lines)) => {
-                let problems = printer.print(&mut session.terminal, &lines)?;
-                // Report problems after the output, where they are noticed, or immediately when following.
-                if args.follow {
-                    problems.iter().for_each(|problem| problem.say(&mut session.terminal));
-                } else {
-                    missing.extend(problems);
-                }
-            }
-            Ok(None) => break,
-            Err(problem) => {
-                printer.finish(&mut session.terminal)?;
-                let is_cut = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
-                let failure = Failure::from(problem);
-                return Err(if is_cut { failure.hint("some lines are missing: run it again") } else { failure });
-            }
+    // Beside other names, a run that is running is merged with them like a service.
+    let is_alone = targets.len() == 1;
+    let (of_runs, targets): (Vec<_>, Vec<_>) = targets.into_iter().partition(|target| {
+        runs::find(&snapshot, &run_output::key(target))
+            .is_some_and(|run| is_alone || !(run.is_active() && run.had_container()))
+    });
+    let mut printer = printer.for_several(of_runs.len() + containers(&targets, &snapshot) > 1 || args.follow);
+    for target in &of_runs {
+        let exit = Box::pin(run_output::show(session, &client, args, target, &mut printer)).await?;
+        if exit != Exit::Done {
+            return Ok(exit);
         }
     }
-    printer.finish(&mut session.terminal)?;
-    conclude(session, missing)
+    if targets.is_empty() {
+        return Ok(Exit::Done);
+    }
+    stream(session, &client, targets, query(args, args.follow), &mut printer, std::future::pending())
+        .await
+        .conclude(session)
+}
+
+fn query(args: &LogsArgs, follow: bool) -> v1::LogQuery {
+    v1::LogQuery { follow, tail: args.tail, since_unix_ms: args.since, batched: true }
+}
+
+/// How reading from containers has ended.
+#[derive(Default)]
+struct Reading {
+    has_lines: bool,
+    missing: Vec<LogGap>,
+    interrupted: Option<Exit>,
+    failure: Option<Failure>,
+}
+
+impl Reading {
+    fn conclude(self, session: &mut Session) -> Result<Exit, Failure> {
+        match (self.failure, self.interrupted) {
+            (Some(failure), _) => Err(failure),
+            (None, Some(exit)) => Ok(exit),
+            (None, None) => conclude(session, self.missing),
+        }
+    }
+}
+
+/// Prints lines until they end, or until `over` has succeeded and they have paused.
+async fn stream(
+    session: &mut Session,
+    client: &Client,
+    targets: Vec<v1::LogTarget>,
+    query: v1::LogQuery,
+    printer: &mut Printer,
+    over: impl Future<Output = Result<(), Failure>>,
+) -> Reading {
+    let (mut logs, mut read) = (Logs::new(client.clone(), targets, query), Reading::default());
+    let (mut interrupt, mut over) = (Box::pin(tokio::signal::ctrl_c()), Box::pin(over));
+    let mut is_over = None;
+    while read.failure.is_none() {
+        let lines = tokio::select! {
+            lines = logs.next() => lines,
+            ended = &mut over, if is_over.is_none() => {
+                is_over = Some(ended.is_ok());
+                continue;
+            }
+            () = tokio::time::sleep(LAST_LINES_WITHIN), if is_over == Some(true) => break,
+            _ = &mut interrupt => {
+                read.interrupted = Some(if query.follow { Exit::Done } else { Exit::Interrupted });
+                break;
+            }
+        };
+        let Some(lines) = lines.transpose() else { break };
+        read.has_lines |= lines.iter().flatten().any(|lines| !lines.lengths.is_empty());
+        match lines.map_err(cut_short).and_then(|lines| printer.print(&mut session.terminal, &lines)) {
+            // Report problems after the output, where they are noticed, or immediately when following.
+            Ok(problems) if query.follow => problems.iter().for_each(|problem| problem.say(&mut session.terminal)),
+            Ok(problems) => read.missing.extend(problems),
+            Err(failure) => read.failure = Some(failure),
+        }
+    }
+    Reading { failure: printer.finish(&mut session.terminal).err().or(read.failure), ..read }
+}
+
+fn cut_short(problem: CallError) -> Failure {
+    let is_cut = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
+    let failure = Failure::from(problem);
+    if is_cut { failure.hint("some lines are missing: run it again") } else { failure }
 }
 
 /// Reports missing logs. That is an error, unless the container has simply not started yet.

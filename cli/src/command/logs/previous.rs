@@ -14,32 +14,12 @@ pub(super) async fn run(
     session: &mut Session,
     client: &Client,
     args: &LogsArgs,
-    (scope, snapshot): (&Scope, &v1::Snapshot),
+    targets: Vec<v1::LogTarget>,
     printer: Printer,
 ) -> Result<Exit, Failure> {
-    let targets =
-        super::targets(&args.names, scope, snapshot).or_else(|unknown| as_typed(&args.names, scope).ok_or(unknown))?;
     let request = v1::GetPreviousLogsRequest { targets, since_unix_ms: args.since, until_unix_ms: args.until };
     let answer = client.previous_logs(request).await?;
-    let (mut merged, mut notes) = (Vec::new(), Vec::new());
-    for log in answer.logs.iter().rev() {
-        let source = format!("{}.{}", full(&log.service.clone().unwrap_or_default()), log.slot);
-        let all: Vec<_> = log.lines.iter().flat_map(v1::LogLines::lines).collect();
-        let skipped = args.tail.map_or(0, |tail| all.len().saturating_sub(tail as usize));
-        if log.cut && skipped == 0 {
-            notes.push(format!("only the last {} lines of {source} {} were kept", all.len(), TaskId(log.task)));
-        }
-        for line in all[skipped..].iter().filter(|line| line.at_unix_ns / 1_000_000 >= args.since.unwrap_or(0)) {
-            let mut one = v1::LogLines { source: source.clone(), task: log.task, ..v1::LogLines::default() };
-            one.push(*line);
-            merged.push(one);
-        }
-    }
-    merged.sort_by_key(|one| one.at_unix_ns[0]);
-    let mut printer = printer.for_several(answer.logs.len() > 1);
-    printer.print(&mut session.terminal, &merged)?;
-    printer.finish(&mut session.terminal)?;
-    session.terminal.notes(notes);
+    print(session, args, &answer.logs, &mut printer.for_several(answer.logs.len() > 1))?;
     if !answer.problems.is_empty() {
         return Err(Failure::refused("some output may be missing").lines(answer.problems));
     }
@@ -54,8 +34,35 @@ pub(super) async fn run(
     Ok(Exit::Done)
 }
 
+pub(super) fn print(
+    session: &mut Session,
+    args: &LogsArgs,
+    logs: &[v1::PreviousLog],
+    printer: &mut Printer,
+) -> Result<(), Failure> {
+    let (mut merged, mut notes) = (Vec::new(), Vec::new());
+    for log in logs.iter().rev() {
+        let source = format!("{}.{}", full(&log.service.clone().unwrap_or_default()), log.slot);
+        let all: Vec<_> = log.lines.iter().flat_map(v1::LogLines::lines).collect();
+        let skipped = args.tail.map_or(0, |tail| all.len().saturating_sub(tail as usize));
+        if log.cut && skipped == 0 {
+            notes.push(format!("only the last {} lines of {source} {} were kept", all.len(), TaskId(log.task)));
+        }
+        for line in all[skipped..].iter().filter(|line| line.at_unix_ns / 1_000_000 >= args.since.unwrap_or(0)) {
+            let mut one = v1::LogLines { source: source.clone(), task: log.task, ..v1::LogLines::default() };
+            one.push(*line);
+            merged.push(one);
+        }
+    }
+    merged.sort_by_key(|one| one.at_unix_ns[0]);
+    printer.print(&mut session.terminal, &merged)?;
+    printer.finish(&mut session.terminal)?;
+    session.terminal.notes(notes);
+    Ok(())
+}
+
 /// For services and slots that no longer exist.
-fn as_typed(names: &[String], scope: &Scope) -> Option<Vec<v1::LogTarget>> {
+pub(super) fn as_typed(names: &[String], scope: &Scope) -> Option<Vec<v1::LogTarget>> {
     if names.is_empty() {
         return Some(vec![v1::LogTarget { project: scope.project()?.to_owned(), ..v1::LogTarget::default() }]);
     }

@@ -1,7 +1,7 @@
 //! Finds the copy of a volume that a command line means.
 
 use proto::inventory::is_path;
-use proto::states::VolumeState;
+use proto::states::{NodeState, VolumeState};
 use proto::v1;
 
 use crate::args::VolumeChoice;
@@ -17,6 +17,28 @@ pub(super) struct ChosenVolume {
     pub volume: v1::Volume,
     /// `PROJECT/NAME on NODE`.
     pub title: String,
+}
+
+impl ChosenVolume {
+    /// For the service `Copies`: its key in the Compose file if it has one, or else its name in Docker.
+    pub fn api_name(&self) -> String {
+        let v1::Volume { name, docker_name, service, .. } = &self.volume;
+        if service.is_some() || name.starts_with('@') { docker_name.clone() } else { name.clone() }
+    }
+}
+
+/// The node that a volume is to go to.
+pub fn ready_node(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, Failure> {
+    let node = thing::node(name, snapshot)?;
+    let info = node.info.clone().unwrap_or_default();
+    match node.state() {
+        Some(NodeState::Ready) => Ok(info),
+        _ => Err(Failure::refused(format!("{} is {}", info.hostname, node.state)).hint("name a node that is ready")),
+    }
+}
+
+pub(super) fn is_lost(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
+    thing::node(&volume.node, snapshot).is_ok_and(|node| node.state() == Some(NodeState::Down))
 }
 
 /// The cluster, with all volumes that its nodes have.

@@ -1,13 +1,15 @@
 //! `ctl volume backup`, `restore` and `move`: lock the volumes, which stops their tasks, copy, and unlock.
 //!
 //! The data pass through this machine. If ctl dies, the lock expires and the tasks start again where they were.
+//! A live backup takes no lock, and a move is left to the cluster if that can copy between its nodes.
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use proto::states::{NodeState, ServiceState, VolumeState};
+use proto::inventory::is_path;
+use proto::states::VolumeState;
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1::{self, VolumeAction};
 use tokio::fs::{File, OpenOptions};
@@ -15,15 +17,17 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 use tokio_util::io::ReaderStream;
 
-use super::choice::{ChosenVolume, choose, inventory, say_still_awaited};
+use super::choice::{ChosenVolume, choose, inventory, is_lost, ready_node, say_still_awaited};
+use super::users::{running_services, until_running};
 use crate::args::{VolumeChoice, VolumeFileArgs, VolumeMoveArgs, VolumeRestoreArgs};
+use crate::client::Client;
+use crate::client::copies::{CopyCall, CopyEnd};
 use crate::client::streams::TaskStream;
-use crate::command::delete::confirm;
+use crate::command::copy_progress::{self, say_previous};
+use crate::command::delete::agree;
 use crate::command::readiness::WaitGoal;
-use crate::command::wait::{self, WaitOutcome};
 use crate::console::{self, EndSignals};
 use crate::exit::{Exit, Failure};
-use crate::name::thing;
 use crate::output::volumes;
 use crate::platform::files;
 use crate::session::Session;
@@ -33,9 +37,8 @@ const PROLONG_EVERY: Duration = Duration::from_secs(8);
 /// A lock that was not prolonged for so long may have expired; the cluster keeps it for 30 s.
 const LOCK_TRUSTED_MS: u64 = 28_000;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-const RUNNING_WITHIN: Duration = Duration::from_secs(300);
 
-pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Result<Exit, Failure> {
+pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs, live: bool) -> Result<Exit, Failure> {
     let chosen = [choose(session, &args.choice, true).await?];
     let path = session.dir.join(&args.file);
     if args.file.as_os_str() == "-" || path.symlink_metadata().is_ok_and(|present| !present.is_file()) {
@@ -44,20 +47,22 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs) -> Resu
         );
     }
     readable(&chosen[0].client.snapshot("", 0).await?, &chosen[0])?;
-    agree(session, args.choice.yes, &format!("Stop the tasks of {} for the backup?", chosen[0].title))?;
+    agree(session, args.choice.yes || live, &format!("Stop the tasks of {} for the backup?", chosen[0].title))?;
     let (partial, unwritable) = (format!("{}.{}.part", path.display(), std::process::id()), trouble("write", &path));
     let mut file =
         OpenOptions::from(files::private_file()).create_new(true).open(&partial).await.map_err(&unwritable)?;
     let copy = async {
-        let mut source = open(&chosen[0], false, "").await?;
+        let mut source = chosen[0].client.open_volume(v1::CopyVolumeAction { live, ..action(&chosen[0]) }).await?;
         while let Output::Data(data) = source.output.next().await? {
             file.write_all(&data).await.map_err(&unwritable)?;
         }
         file.flush().await.and(file.sync_all().await).map_err(&unwritable)
     };
-    let saved = locked(session, &chosen, "", copy)
-        .await
-        .and_then(|goals| std::fs::rename(&partial, &path).map(|()| goals).map_err(&unwritable));
+    let copied = match live {
+        true => unlocked(session, copy).await.map(|()| Vec::new()),
+        false => locked(session, &chosen, "", copy).await,
+    };
+    let saved = copied.and_then(|goals| std::fs::rename(&partial, &path).map(|()| goals).map_err(&unwritable));
     let goals = saved.inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
     session.terminal.line(&format!("{} is saved in {}", chosen[0].title, args.file.display()))?;
     session.terminal.notes(files::privacy_warning(&path));
@@ -72,7 +77,7 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> 
     let chosen = [choose(session, choice, true).await?];
     let ChosenVolume { client, volume, title } = &chosen[0];
     let snapshot = client.snapshot("", 0).await?;
-    let to = args.to.as_deref().map(|name| target(name, &snapshot)).transpose()?.filter(|to| to.id != volume.node);
+    let to = args.to.as_deref().map(|name| ready_node(name, &snapshot)).transpose()?.filter(|to| to.id != volume.node);
     let (to_node, onto) = to.map_or_else(Default::default, |to| (to.id, format!(" onto {}", to.hostname)));
     if to_node.is_empty() {
         reachable(&snapshot, &chosen[0])
@@ -106,7 +111,7 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> 
 
 pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Result<Exit, Failure> {
     let (snapshot, _) = inventory(&session.client().await?, "", false).await?;
-    let to = target(&args.to, &snapshot)?;
+    let to = ready_node(&args.to, &snapshot)?;
     let mut chosen = Vec::new();
     for volume in args.volumes.iter().cloned() {
         let one = choose(session, &VolumeChoice { volume, node: None, yes: true }, true).await?;
@@ -125,40 +130,70 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
     }
     check_together(&snapshot, &chosen).map_err(|failure| failure.hint("name both in one command"))?;
     agree(session, args.yes || chosen.is_empty(), &format!("Stop their tasks and move them to {}?", to.hostname))?;
+    let goals = match Box::pin(move_directly(session, &chosen, &to)).await? {
+        Some(goals) => goals,
+        None => Box::pin(move_through_ctl(session, &chosen, &to)).await?,
+    };
+    until_running(session, goals).await
+}
+
+/// `None` if the cluster cannot move these volumes in one call; nothing has changed then.
+async fn move_directly(
+    session: &mut Session,
+    chosen: &[ChosenVolume],
+    to: &v1::NodeInfo,
+) -> Result<Option<Vec<WaitGoal>>, Failure> {
+    let Some(ChosenVolume { client, volume: v1::Volume { project, node, .. }, .. }) = chosen.first() else {
+        return Ok(None);
+    };
+    if chosen
+        .iter()
+        .any(|one| (&one.volume.project, &one.volume.node) != (project, node) || is_path(&one.volume.docker_name))
+    {
+        return Ok(None);
+    }
+    let goals = prepare(client, chosen, &to.id).await?;
+    let volumes = chosen.iter().map(ChosenVolume::api_name).collect();
+    let request =
+        v1::MoveVolumesRequest { project: project.clone(), volumes, node: node.clone(), to_node: to.id.clone() };
+    let CopyEnd::Done(result) = copy_progress::attempt(session, client, CopyCall::Move(request)).await? else {
+        return Ok(None);
+    };
+    for line in chosen.iter().map(|one| has_moved(one, to)).filter(|line| !result.contains(line)) {
+        session.terminal.line(&line)?;
+    }
+    Ok(Some(goals))
+}
+
+fn has_moved(one: &ChosenVolume, to: &v1::NodeInfo) -> String {
+    format!("{} has moved to {}; the old copy is kept", one.title, to.hostname)
+}
+
+async fn move_through_ctl(
+    session: &mut Session,
+    chosen: &[ChosenVolume],
+    to: &v1::NodeInfo,
+) -> Result<Vec<WaitGoal>, Failure> {
     let mut previous = Vec::new();
     let copy = async {
-        for one in &chosen {
+        for one in chosen {
             let (mut source, target) = (open(one, false, "").await?, open(one, true, &to.id).await?);
             let next =
                 async || Ok(if let Output::Data(data) = source.output.next().await? { Some(data) } else { None });
             previous.extend(write(target, next).await?);
         }
-        for one in &chosen {
+        for one in chosen {
             one.client.change_volume(&one.volume, VolumeAction::Move, &to.id).await?;
         }
         Ok(())
     };
     // A volume that was copied before a failure has replaced the target's content already.
-    let goals = locked(session, &chosen, &to.id, copy).await.inspect_err(|_| say_previous(session, &previous))?;
-    for one in &chosen {
-        session.terminal.line(&format!("{} has moved to {}; the old copy is kept", one.title, to.hostname))?;
+    let goals = locked(session, chosen, &to.id, copy).await.inspect_err(|_| say_previous(session, &previous))?;
+    for one in chosen {
+        session.terminal.line(&has_moved(one, to))?;
     }
     say_previous(session, &previous);
-    until_running(session, goals).await
-}
-
-/// The node that a volume is to go to.
-fn target(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, Failure> {
-    let node = thing::node(name, snapshot)?;
-    let info = node.info.clone().unwrap_or_default();
-    match node.state() {
-        Some(NodeState::Ready) => Ok(info),
-        _ => Err(Failure::refused(format!("{} is {}", info.hostname, node.state)).hint("name a node that is ready")),
-    }
-}
-
-fn is_lost(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
-    thing::node(&volume.node, snapshot).is_ok_and(|node| node.state() == Some(NodeState::Down))
+    Ok(goals)
 }
 
 fn reachable(snapshot: &v1::Snapshot, one: &ChosenVolume) -> Result<(), Failure> {
@@ -189,27 +224,17 @@ fn check_together(snapshot: &v1::Snapshot, chosen: &[ChosenVolume]) -> Result<()
     Ok(())
 }
 
-fn say_previous(session: &mut Session, names: &[String]) {
-    let ctl = session.ctl();
-    session.terminal.notes(names.iter().map(|name| {
-        format!(
-            "the previous content is kept in volume `{name}`, its only copy; `{ctl} volume remove {name}` deletes it"
-        )
-    }));
-}
-
-fn agree(session: &mut Session, yes: bool, question: &str) -> Result<(), Failure> {
-    if yes || confirm(session, question, "nothing was changed")? { Ok(()) } else { Err(Failure::refused("")) }
-}
-
 fn trouble(verb: &str, path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
 }
 
-async fn open(one: &ChosenVolume, write: bool, to_node: &str) -> Result<TaskStream, Failure> {
+fn action(one: &ChosenVolume) -> v1::CopyVolumeAction {
     let v1::Volume { project, name, node, .. } = one.volume.clone();
-    let copy = v1::CopyVolumeAction { project, name, node, write, to_node: to_node.to_owned(), ..Default::default() };
-    one.client.open_volume(copy).await
+    v1::CopyVolumeAction { project, name, node, ..Default::default() }
+}
+
+async fn open(one: &ChosenVolume, write: bool, to_node: &str) -> Result<TaskStream, Failure> {
+    one.client.open_volume(v1::CopyVolumeAction { write, to_node: to_node.to_owned(), ..action(one) }).await
 }
 
 /// Returns the name of the volume in which the node keeps the previous content, if there was any.
@@ -238,26 +263,14 @@ async fn locked(
     work: impl Future<Output = Result<(), Failure>>,
 ) -> Result<Vec<WaitGoal>, Failure> {
     let Some(client) = volumes.first().map(|one| &one.client) else { return Ok(Vec::new()) };
-    let goals = running_services(&client.snapshot("", 0).await?, volumes);
-    let any = async |holds: fn(&v1::Snapshot, &v1::Volume) -> bool| {
-        let key = |v: &v1::Volume| (v.docker_name.clone(), v.node.clone());
-        let now = client.snapshot("", 0).await?;
-        Ok::<_, Failure>(
-            now.volumes.iter().any(|v| holds(&now, v) && volumes.iter().any(|one| key(&one.volume) == key(v))),
-        )
-    };
-    if any(|_, v| v.state == VolumeState::Locked.as_str()).await? {
-        return Err(Failure::refused("the volume is being copied already")
-            .hint("wait for that; a lock that was left behind ends within 30 s"));
-    }
-    refuse_foreign_users(&inventory(client, "", false).await?.0, volumes, to_node)?;
+    let goals = prepare(client, volumes, to_node).await?;
     let mut signals = EndSignals::catch()?;
     let stopped = async {
         for one in volumes {
             one.client.change_volume(&one.volume, VolumeAction::Lock, to_node).await?;
         }
         session.terminal.say("stopping the tasks that have the volume; they start again afterwards");
-        while any(|now, v| v.mounted && !is_lost(now, v)).await? {
+        while any(&client.snapshot("", 0).await?, volumes, |now, v| v.mounted && !is_lost(now, v)) {
             sleep(LOOK_EVERY).await;
         }
         Box::pin(work).await
@@ -270,6 +283,31 @@ async fn locked(
     // If this fails, the lock ends by itself.
     let _ = change_all(volumes, VolumeAction::Unlock).await;
     ended.map(|()| goals)
+}
+
+async fn unlocked(session: &mut Session, work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let mut signals = EndSignals::catch()?;
+    session.terminal.say("the node copies the volume first; its tasks are paused only for the last changes");
+    tokio::select! {
+        ended = Box::pin(work) => ended,
+        kind = signals.next() => Err(Failure::new(console::killed_by(kind), "the copy was interrupted")),
+    }
+}
+
+/// Checks that nothing else uses the volumes, and returns what must run again afterwards.
+async fn prepare(client: &Client, volumes: &[ChosenVolume], to_node: &str) -> Result<Vec<WaitGoal>, Failure> {
+    let now = client.snapshot("", 0).await?;
+    if any(&now, volumes, |_, v| v.state() == Some(VolumeState::Locked)) {
+        return Err(Failure::refused("the volume is being copied already")
+            .hint("wait for that; a lock that was left behind ends within 30 s"));
+    }
+    refuse_foreign_users(&inventory(client, "", false).await?.0, volumes, to_node)?;
+    Ok(running_services(&now, volumes))
+}
+
+fn any(now: &v1::Snapshot, volumes: &[ChosenVolume], holds: fn(&v1::Snapshot, &v1::Volume) -> bool) -> bool {
+    let key = |v: &v1::Volume| (v.docker_name.clone(), v.node.clone());
+    now.volumes.iter().any(|v| holds(now, v) && volumes.iter().any(|one| key(&one.volume) == key(v)))
 }
 
 /// The node refuses to copy such a volume too, but only after the tasks have stopped.
@@ -287,48 +325,6 @@ fn refuse_foreign_users(snapshot: &v1::Snapshot, volumes: &[ChosenVolume], to_no
         }
     }
     Ok(())
-}
-
-fn running_services(snapshot: &v1::Snapshot, volumes: &[ChosenVolume]) -> Vec<WaitGoal> {
-    let of_project = |project: &v1::Project| {
-        // A service whose node is lost, or whose volume is missing, runs again after a restore.
-        let mounts = |s: &v1::Service| {
-            let name = s.key.as_ref().map(crate::name::full).unwrap_or_default();
-            let is_blocked = |v: &v1::Volume| is_lost(snapshot, v) || v.state() == Some(VolumeState::Missing);
-            matches!(volumes, [one] if one.volume.services.contains(&name) && is_blocked(&one.volume))
-                && snapshot.volumes.iter().filter(|v| v.services.contains(&name) && is_blocked(v)).count() == 1
-        };
-        let is_due = |s: &v1::Service| {
-            s.state() == Some(ServiceState::Running) || s.state() == Some(ServiceState::Failed) && mounts(s)
-        };
-        // The others are not stopped, and one that crashes is `running` now and then.
-        let is_stopped = |s: &v1::Service| {
-            let name = s.key.as_ref().map(crate::name::full).unwrap_or_default();
-            volumes.iter().any(|one| one.volume.services.contains(&name) || one.volume.service == s.key)
-        };
-        let running = snapshot.services.iter().filter(|s| is_due(s) && is_stopped(s) && !s.one_off);
-        let own = running
-            .filter_map(|s| Some((s.key.clone().filter(|key| key.project == project.name)?.service, s.replicas)));
-        WaitGoal { project: project.name.clone(), services: own.collect(), ..WaitGoal::default() }
-    };
-    snapshot
-        .projects
-        .iter()
-        .filter(|p| volumes.iter().any(|one| one.volume.project == p.name))
-        .map(of_project)
-        .collect()
-}
-
-async fn until_running(session: &mut Session, goals: Vec<WaitGoal>) -> Result<Exit, Failure> {
-    let client = session.client().await?;
-    for goal in goals {
-        let project = goal.project.clone();
-        let ended = wait::until(&mut session.terminal, &client, goal, RUNNING_WITHIN).await?;
-        if !matches!(ended, WaitOutcome::Done(_)) {
-            return wait::conclude(session, ended, RUNNING_WITHIN, &project);
-        }
-    }
-    Ok(Exit::Done)
 }
 
 /// Returns only when the lock may have been lost. Uses wall time, which counts on while this machine sleeps.

@@ -1,8 +1,15 @@
-//! `ctl volume`: `list` shows what nodes have, `copy` backs up, restores and moves, and `decide` does the rest.
+//! `ctl volume`: `list` shows what nodes have, `copy` backs up, restores and moves, `promote` turns to a standby
+//! copy, `evacuate` empties a node for a drain, and `decide` does the rest.
 
 mod choice;
 mod copy;
 mod decide;
+pub(super) mod evacuate;
+mod promote;
+mod users;
+
+pub(super) use choice::ready_node;
+pub(super) use users::until_users_run;
 
 use proto::v1::VolumeAction::{AllowWriter, DenyWriter, Share, Unshare};
 
@@ -14,7 +21,8 @@ use crate::session::Session;
 pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<Exit, Failure> {
     match command {
         VolumeCommand::List { scope, output } => list(session, scope, *output).await,
-        VolumeCommand::Backup(args) => copy::backup(session, args).await,
+        VolumeCommand::Backup { archive, live } => Box::pin(copy::backup(session, archive, *live)).await,
+        VolumeCommand::Promote { volume, yes } => Box::pin(promote::run(session, volume, *yes)).await,
         VolumeCommand::Restore(args) => copy::restore(session, args).await,
         VolumeCommand::Move(args) => copy::relocate(session, args).await,
         VolumeCommand::Use(args) => decide::use_copy(session, args).await,
@@ -47,5 +55,6 @@ async fn list(session: &mut Session, scope: &InProject, output: Output) -> Resul
         _ => super::get::render(Kind::Volumes, &snapshot, output, None),
     };
     session.terminal.print(&text)?;
+    session.terminal.notes(snapshot.volumes.iter().flat_map(volumes::copy_problems));
     Ok(Exit::Done)
 }

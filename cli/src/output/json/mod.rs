@@ -4,7 +4,9 @@
 //! Times are RFC 3339 in UTC and omitted if unknown; a duration's name ends in its unit.
 
 mod plan;
+mod schedules;
 pub use plan::Plan;
+pub use schedules::{CopyStatus, Cron, Job, Run};
 
 use std::collections::BTreeMap;
 
@@ -218,6 +220,10 @@ pub struct Volume {
     size_bytes: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     size_is_partial: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby: Option<CopyStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<CopyStatus>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -257,7 +263,8 @@ pub enum Any {
     Project(Project),
     Service(Box<Service>),
     Task(Box<Task>),
-    Volume(Volume),
+    Volume(Box<Volume>),
+    Job(Box<Job>),
 }
 
 impl From<&v1::Project> for Project {
@@ -454,6 +461,8 @@ impl From<&v1::Volume> for Volume {
             allowed_writers: v.allowed_writers.clone(),
             size_bytes: v.size.map(|size| size.bytes),
             size_is_partial: v.size.is_some_and(|size| size.partial),
+            standby: v.standby.as_ref().map(CopyStatus::from),
+            backup: v.backup.as_ref().map(CopyStatus::from),
             created_at: rfc3339(v.created_at_unix_ms),
         }
     }

@@ -111,6 +111,10 @@ fn what(command: &Command) -> Option<What> {
             let (call, project, object, detail) = super::alerts::describe(change)?;
             about(call, project, object, detail)
         }
+        Command::ChangeCopies { change } => {
+            let (call, name, detail) = super::backup_targets::describe(change)?;
+            about(call, "", format!("backup-target/{name}"), detail)
+        }
         Command::PutToken { token } => {
             let detail = match &token.grant {
                 Grant::Agent => "agent".to_owned(),
@@ -231,6 +235,7 @@ fn what(command: &Command) -> Option<What> {
         | Command::ReportInventory { .. }
         | Command::SettleImage { .. }
         | Command::ChangeArtifact { .. }
+        | Command::StepJobs { .. }
         | Command::ApplyPlan { .. }
         | Command::FoundAuthority { .. } => None,
     }

@@ -36,6 +36,7 @@ impl World {
             volumes: BTreeMap::new(),
             networks: BTreeSet::new(),
             directories: Default::default(),
+            copies: Default::default(),
         };
         match self.say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false }) {
             Outcome::Project { services, .. } => services[0].1,

@@ -5,6 +5,7 @@
 mod alerts;
 mod artifact;
 mod audit;
+mod backup_targets;
 mod conditions;
 mod failover;
 mod gateway;
@@ -14,6 +15,7 @@ mod identity_tests;
 mod image;
 #[cfg(test)]
 mod image_tests;
+mod jobs;
 #[cfg(test)]
 mod label_tests;
 mod lifecycle;
@@ -67,10 +69,12 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.clock = state.clock.max(stamped.at);
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
     state.revision.0 += 1;
+    let services = state.services.clone();
     let outcome = match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
         Some(project) => restricted::within(state, project, &stamped.command, dispatch),
         None => dispatch(state, &stamped.command),
     };
+    jobs::follow_services(state, &services);
     if let Some(by) = &stamped.by {
         audit::record(state, by, &stamped.command, &outcome);
     }
@@ -125,13 +129,20 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::DeleteProject { project, volumes, expected_release } => {
             project::delete(state, project, *volumes, *expected_release)
         }
-        Command::DeleteService { service } => project::delete_service(state, service),
+        Command::DeleteService { service } => {
+            jobs::cancel(state, service).unwrap_or_else(|| project::delete_service(state, service))
+        }
         Command::ScaleService { service, replicas } => project::scale(state, service, *replicas),
         Command::ChangeLifecycle { project, services, action } => lifecycle::change(state, project, services, *action),
+        Command::Run { service, name, options } if state.job(service).is_some() => {
+            jobs::run(state, service, name, options)
+        }
         Command::Run { service, name, options } => one_off::run(state, service, name, options),
         Command::SteerRollout { service, how } => rollout::steer(state, service, *how),
         Command::UndoProject { project, to } => undo::project(state, project, *to),
         Command::ChangeAlerts { change } => alerts::change(state, change),
+        Command::StepJobs { steps } => jobs::step(state, steps),
+        Command::ChangeCopies { change } => volume::change_copies(state, change),
         // Unreachable: handled before the version check above.
         Command::RaiseVersion { .. } => done(state, false),
         Command::RegisterNode { info } => node::register(state, info),

@@ -8,14 +8,12 @@ use std::sync::Arc;
 
 use super::refusal::{self, refused};
 use super::{done, release};
+use crate::jobs::{ONE_OFFS_MAX, has_too_many_one_offs};
 use crate::model::service::whole_hash;
 use crate::model::{Lifecycle, RunOptions, Service, Volume};
 use crate::networks::has_named_network;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{ISOLATION, State};
-
-/// In one project. Each holds an address of its node until it is removed.
-const ONE_OFFS_MAX: usize = 100;
 
 pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, options: &RunOptions) -> Outcome {
     let Some((_, original)) = release::present(state, of).filter(|(_, service)| !service.removing) else {
@@ -25,16 +23,26 @@ pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, option
     if original.is_one_off() {
         return refusal::one_off(of);
     }
-    // A rollback may bring back a service of an earlier release.
-    let mut releases = state.project(&of.project).into_iter().flat_map(|project| &project.releases);
-    if state.service(&key).is_some() || releases.any(|release| release.spec.services.contains_key(name)) {
+    if is_name_taken(state, &key) {
         return refused(&key, "the name is taken", "choose another".to_owned());
     }
-    if state.services_of(&of.project).filter(|service| service.is_one_off()).count() >= ONE_OFFS_MAX {
+    if has_too_many_one_offs(state, &of.project) {
         let hint = "remove some with `ctl delete service`, and use `ctl run --rm`".to_owned();
         return refused(of, &format!("the project has {ONE_OFFS_MAX} one-off containers already"), hint);
     }
-    let spec = spec(&original.spec, options);
+    create(state, key, &original, spec(&original.spec, options), options.keep_ms);
+    done(state, true)
+}
+
+pub(super) fn is_name_taken(state: &State, key: &ServiceKey) -> bool {
+    // A rollback may bring back a service of an earlier release.
+    let mut releases = state.project(&key.project).into_iter().flat_map(|project| &project.releases);
+    state.service(key).is_some()
+        || state.job_run(key).is_some()
+        || releases.any(|release| release.spec.services.contains_key(&key.service))
+}
+
+pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spec: ServiceSpec, keep_ms: u64) {
     let on_bridge = spec.container.isolation.is_on_bridge();
     let is_dated = state.version() >= ISOLATION && (has_named_network(&spec) || !on_bridge);
     let service = Service {
@@ -47,19 +55,18 @@ pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, option
         gates: BTreeMap::new(),
         rollout: None,
         removing: false,
-        lifecycle: Lifecycle::OneOff { placed: false, keep_ms: options.keep_ms },
+        lifecycle: Lifecycle::OneOff { placed: false, keep_ms },
         created_at: state.wall,
         modified: state.revision,
         address: None,
         names_since: is_dated.then(BTreeMap::new),
     };
-    state.record(key.to_string(), "service-created", format!("runs once, like {}", of.service));
+    state.record(key.to_string(), "service-created", format!("runs once, like {}", original.key.service));
     state.services.insert(key, Arc::new(service));
-    done(state, true)
 }
 
 /// Leaves out all that would bring it the original's clients: ports, aliases, addresses.
-fn spec(original: &ServiceSpec, options: &RunOptions) -> ServiceSpec {
+pub(super) fn spec(original: &ServiceSpec, options: &RunOptions) -> ServiceSpec {
     let mut connectivity = original.connectivity.clone();
     if let Some(connectivity) = &mut connectivity {
         connectivity.endpoint_mode = EndpointMode::Dnsrr;

@@ -60,6 +60,8 @@ fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool
                 "service `{name}` is not in the file any more and stays; `ctl apply --prune` removes it"
             ));
             for (key, volume) in volumes_used(service, &before.volumes) {
+                let policy = before.copies.get(&key).filter(|_| !whole.volumes.contains_key(&key));
+                whole.copies.extend(policy.map(|policy| (key.clone(), policy.clone())));
                 whole.volumes.entry(key).or_insert(volume);
             }
             whole.networks.extend(service.networks.iter().cloned());
@@ -143,6 +145,9 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     };
     if let Some(refusal) = refusal::unless_started(&service) {
         return refusal;
+    }
+    if service.spec.job.is_some() {
+        return refusal::refused(key, "it is a job, which has no replicas", format!("`ctl run {key}` starts a run"));
     }
     if replicas > REPLICAS_MAX {
         return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {

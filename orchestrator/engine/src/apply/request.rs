@@ -36,6 +36,7 @@ fn content(command: &Command) -> u64 {
         | Command::ChangeGateway { .. }
         | Command::Recover { .. }
         | Command::GrantVolume { .. }
+        | Command::ChangeCopies { .. }
         | Command::ChangeVolume { .. } => hash_encoded(command),
         // The digest of a password is salted.
         Command::ChangeSettings { project, change: SettingsChange::PutLogin { registry, login } } => {

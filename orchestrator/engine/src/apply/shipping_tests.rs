@@ -50,6 +50,7 @@ fn release(world: &mut World, id: char) {
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
         directories: BTreeMap::new(),
+        copies: BTreeMap::new(),
     };
     let outcome = world.say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false });
     assert!(matches!(outcome, Outcome::Project { .. }), "{outcome:?}");
@@ -132,6 +133,7 @@ fn an_old_ctl_cannot_replace_the_volume_of_a_directory_by_its_own_path() {
             volumes: [("dir-data".to_owned(), Default::default())].into(),
             networks: BTreeSet::new(),
             directories,
+            copies: BTreeMap::new(),
         };
         Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false }
     };

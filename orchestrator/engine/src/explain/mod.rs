@@ -20,10 +20,12 @@ use super::state::State;
 use super::words::{describe_exit, span};
 
 pub mod alerts;
+pub mod copies;
 mod crashes;
 mod data;
 pub mod drain;
 mod global;
+pub mod job;
 mod lost;
 pub mod node;
 mod ports;
@@ -199,6 +201,9 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     }
     if service.is_stopped() {
         return stopped::summarize(state, service);
+    }
+    if service.spec.job.is_some() && state.tasks_of(&service.key).next().is_none() {
+        return Summary::new(ServiceState::Running, "");
     }
     let counts = counts(state, service);
     let set = SlotSet::of(state, service);

@@ -68,7 +68,8 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         (Reachability::Down { .. }, _) => {
             let hint = match tasks.iter().any(|task| task.is_wanted() && is_bound(state, task)) {
                 true => format!(
-                    "if it does not come back: first `ctl volume restore` from your backups, then `ctl node remove {host}`"
+                    "if it does not come back: first {}, then `ctl node remove {host}`",
+                    super::copies::ways_off(state, id)
                 ),
                 false => super::removal_hint(host),
             };

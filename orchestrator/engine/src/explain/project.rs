@@ -80,6 +80,9 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
         _ if project.deletion.is_some() => {
             ("it is being deleted".to_owned(), "it disappears once everything in it is removed".to_owned())
         }
+        None if let Some(job) = own_services(state, name).find(|job| super::job::trouble(state, job).is_some()) => {
+            cause_and_next(state, job, wall)
+        }
         None => ("all its services are in the desired state".to_owned(), NOTHING_TO_DO.to_owned()),
         Some((_, service)) => cause_and_next(state, service, wall),
     };

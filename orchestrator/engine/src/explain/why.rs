@@ -24,12 +24,16 @@ use crate::words::ago;
 
 /// Explains a service or one slot. `wall` is the current time, for computing ages.
 pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> Option<Explanation> {
+    if let Some(told) = super::job::why(state, key, wall) {
+        return Some(told);
+    }
     let service = state.service(key)?;
     let mut explained = match service.removing {
         true => of_removed(state, service),
         false => with_crash_loop(state, service, slot, wall, from_last_statuses(state, service, slot, wall)),
     };
     explained.detail.extend(crate::artifacts::at_risk(state, service));
+    super::copies::add_to(&mut explained, state, service, wall);
     Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),

@@ -152,7 +152,7 @@ impl Alert {
     /// Whether somebody who was told `earlier` needs to be told again.
     pub fn is_worse_than(&self, earlier: &Alert) -> bool {
         self.severity > earlier.severity
-            || self.kind == AlertKind::NodeDown && earlier.kind != AlertKind::NodeDown
+            || matches!(self.kind, AlertKind::NodeDown | AlertKind::JobFailed) && earlier.kind != self.kind
             || self.kind == AlertKind::RolledBack && self.summary != earlier.summary
     }
 }

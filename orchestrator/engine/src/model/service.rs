@@ -89,9 +89,10 @@ impl Service {
         copies_wanted(&self.spec) == 1 && !self.is_one_off()
     }
 
-    /// The dependencies whose `depends_on` condition has not been met in this generation.
+    /// The dependencies whose `depends_on` condition has not been met in this generation. A job has none: each of its
+    /// runs waits by itself.
     pub fn unmet_dependencies(&self) -> impl Iterator<Item = (&ServiceName, &Dependency)> {
-        self.spec.depends_on.iter().filter(|(name, _)| !self.gates.contains_key(*name))
+        self.spec.depends_on.iter().filter(|(name, _)| self.spec.job.is_none() && !self.gates.contains_key(*name))
     }
 
     /// Ports that Docker itself binds on the task's host.

@@ -9,6 +9,7 @@ use proto_model::revision::{Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+use super::copies::{CopyKind, CopyLog};
 use super::is_default;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -95,12 +96,23 @@ pub struct Volume {
     /// The copy of the services that have only one. A global service may mount the same name on all other nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_primary: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub standby: Box<CopyLog>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: Box<CopyLog>,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,
 }
 
 impl Volume {
+    pub fn copy_log(&self, kind: CopyKind) -> &CopyLog {
+        match kind {
+            CopyKind::Standby => &self.standby,
+            CopyKind::Backup => &self.backups,
+        }
+    }
+
     pub fn is_path(&self) -> bool {
         is_path(&self.docker_name)
     }

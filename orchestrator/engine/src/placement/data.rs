@@ -301,7 +301,7 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
 fn can_run(state: &State, service: &Arc<Service>, node: &Node) -> bool {
     let granted = state.granted(&service.key.project);
     let lacks = needs::lack(&service.spec.container, &service.volumes, &node.info.features, granted, &[]);
-    service.spec.replicas == 0 || is_eligible(&service.spec, node) && lacks.is_none()
+    service.spec.replicas == 0 && service.spec.job.is_none() || is_eligible(&service.spec, node) && lacks.is_none()
 }
 
 impl DataRefusal {

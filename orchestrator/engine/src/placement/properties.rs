@@ -109,6 +109,7 @@ fn cluster(hosts: &[Host], services: &[ServiceSpec], tasks: &[(usize, usize)]) -
             volumes,
             networks: BTreeSet::new(),
             directories: Default::default(),
+            copies: Default::default(),
         };
         // One that wants the port of an earlier one is refused, and is not there then.
         let refusable = say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false });

@@ -49,7 +49,7 @@ use super::state::State;
 use super::state::addresses::address_free_at;
 use draft::Draft;
 
-pub use dependencies::is_condition_met;
+pub use crate::dependency::is_condition_met;
 pub use reap::BLOB_KEPT_MS;
 pub use slots::{SlotProgress, progress};
 pub use worklist::Worklist;

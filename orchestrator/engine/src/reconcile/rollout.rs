@@ -204,8 +204,11 @@ impl RolloutBudget {
 /// When the update `delay` after the most recently finished slot ends.
 fn delayed_until(service: &Service, slots: &Slots<'_>, now: Time) -> Option<Time> {
     let began = service.rollout.as_ref()?.began;
-    let own = slots.values().flat_map(|s| s.current.iter().map(|t| (*t, s.is_job))).filter(|(t, _)| t.created >= began);
-    let last = own.filter_map(|(t, is_job)| done_at(service, t, is_job)).filter(|at| *at <= now).max()?;
+    let own = slots
+        .values()
+        .flat_map(|s| s.current.iter().map(|t| (*t, s.must_complete)))
+        .filter(|(t, _)| t.created >= began);
+    let last = own.filter_map(|(t, must_complete)| done_at(service, t, must_complete)).filter(|at| *at <= now).max()?;
     Some(last.after_ms(service.policy().delay_ms))
 }
 
@@ -459,8 +462,8 @@ pub(super) fn next_deadline(work: &Worklist, now: Time) -> Option<Time> {
 fn deadlines(state: &State, service: &Service, now: Time) -> BTreeSet<Time> {
     let slots = slots(state, service, &SlotSet::of(state, service));
     let mut deadlines = BTreeSet::new();
-    for (task, is_job) in slots.values().flat_map(|s| s.current.iter().map(|t| (*t, s.is_job))) {
-        deadlines.extend(done_at(service, task, is_job));
+    for (task, must_complete) in slots.values().flat_map(|s| s.current.iter().map(|t| (*t, s.must_complete))) {
+        deadlines.extend(done_at(service, task, must_complete));
         deadlines.extend(overdue_at(service, task));
     }
     deadlines.extend(delayed_until(service, &slots, now));

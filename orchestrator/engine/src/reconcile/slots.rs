@@ -23,7 +23,7 @@ pub(super) struct SlotTasks<'a> {
     /// Asked to stop, not yet confirmed.
     pub(super) stopping: Vec<&'a Task>,
     /// Other services wait for this one to complete, so being ready does not finish its update.
-    pub(super) is_job: bool,
+    pub(super) must_complete: bool,
 }
 
 pub(super) type Slots<'a> = BTreeMap<Slot, SlotTasks<'a>>;
@@ -44,8 +44,8 @@ pub(super) fn slots<'a>(state: &'a State, service: &'a Service, set: &SlotSet) -
             slot.lost.push(task);
         }
     }
-    let is_job = state.is_job(service);
-    slots.values_mut().for_each(|tasks| tasks.is_job = is_job);
+    let must_complete = state.must_complete(service);
+    slots.values_mut().for_each(|tasks| tasks.must_complete = must_complete);
     slots
 }
 
@@ -59,12 +59,12 @@ pub(super) fn serves(state: &State, task: &Task) -> bool {
     task.is_wanted() && task.is_complete() || task.is_satisfied() && is_on_live_node(state, task)
 }
 
-/// When a new task counts as updated: on completion or, unless `is_job`, after staying ready for the monitor period.
-pub(super) fn done_at(service: &Service, task: &Task, is_job: bool) -> Option<Time> {
+/// When a new task counts as updated: on completion or, unless `must_complete`, after staying ready for the monitor period.
+pub(super) fn done_at(service: &Service, task: &Task, must_complete: bool) -> Option<Time> {
     if task.is_satisfied() && task.is_complete() {
         return Some(task.phase_since);
     }
-    let since = task.ready_since.filter(|_| task.is_satisfied() && !is_job)?;
+    let since = task.ready_since.filter(|_| task.is_satisfied() && !must_complete)?;
     Some(since.after_ms(service.policy().monitor_ms))
 }
 
@@ -80,7 +80,7 @@ pub(super) fn overdue_at(service: &Service, task: &Task) -> Option<Time> {
 impl<'a> SlotTasks<'a> {
     /// An up-to-date task that has been ready for the monitor period, or is complete.
     pub(super) fn done(&self, service: &Service, now: Time) -> Option<&'a Task> {
-        self.current.iter().rev().find(|t| done_at(service, t, self.is_job).is_some_and(|at| at <= now)).copied()
+        self.current.iter().rev().find(|t| done_at(service, t, self.must_complete).is_some_and(|at| at <= now)).copied()
     }
 
     /// Whether the slot has an up-to-date task on a node where it no longer belongs.

@@ -10,7 +10,7 @@ use super::State;
 
 impl State {
     /// Raise it whenever `hash` changes, or the encoding of anything that it covers.
-    pub const HASH_SCHEME: u32 = 5;
+    pub const HASH_SCHEME: u32 = 6;
 
     pub fn hash(&self) -> String {
         let services = self.services().map(|s| {
@@ -41,6 +41,9 @@ impl State {
                 t.modified,
             )
         });
+        let jobs = self.jobs.iter().map(|(key, job)| {
+            (key, job.cursor, &job.fired, Vec::from_iter(job.runs.iter().map(|run| (&run.name, run.state))))
+        });
         of(&[
             of(&(self.version, self.cluster, self.epoch, self.revision, self.next_task, self.ranges, self.settings)),
             of(&(&self.authority, &self.sealing, &self.gateway, &self.removed_nodes, &self.removed_servers)),
@@ -54,6 +57,8 @@ impl State {
             of_all(self.artifacts.iter()),
             of_all(self.project_settings.iter()),
             of(&self.alerts),
+            of_all(jobs),
+            of_all(self.backup_targets.iter()),
             of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),
             of_all(self.tokens()),

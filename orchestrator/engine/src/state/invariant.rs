@@ -26,8 +26,16 @@ pub fn violations(state: &State) -> Vec<String> {
     sealed_data_has_a_key(state, &mut found);
     labels_are_within_limits(state, &mut found);
     removed_members_are_absent(state, &mut found);
+    jobs_have_records(state, &mut found);
     found.extend(state.audit.violations());
     found
+}
+
+fn jobs_have_records(state: &State, found: &mut Vec<String>) {
+    let jobs = state.services().filter(|service| service.spec.job.is_some() && !service.removing);
+    if !jobs.map(|service| &service.key).eq(state.jobs().map(|(key, _)| key)) {
+        found.push("the records of jobs are not those of the services that are jobs".to_owned());
+    }
 }
 
 fn tasks_have_owners(state: &State, found: &mut Vec<String>) {

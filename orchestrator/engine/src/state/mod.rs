@@ -11,6 +11,7 @@ pub(crate) mod hash;
 pub mod invariant;
 mod ownership;
 pub(crate) mod requests;
+mod schedules;
 mod sealing;
 mod shipping;
 mod stored;
@@ -28,7 +29,9 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::model::copies::BackupTarget;
 use super::model::gateway::GatewayState;
+use super::model::job::JobRecord;
 use super::model::{Alerts, Artifact, ArtifactKey, ProjectSettings};
 use super::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
@@ -39,7 +42,7 @@ use clients::Clients;
 use versions::FIRST_VERSION;
 pub use versions::{
     ALERTS, FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS,
-    PRESENT_WALL, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
+    PRESENT_WALL, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
 };
 
 /// The whole cluster state at one revision.
@@ -89,6 +92,8 @@ pub struct State {
     /// Those of `None` are for all projects.
     pub(crate) project_settings: OrdMap<Option<ProjectName>, Arc<ProjectSettings>>,
     pub(crate) alerts: Alerts,
+    pub(crate) jobs: OrdMap<ServiceKey, Arc<JobRecord>>,
+    pub(crate) backup_targets: OrdMap<String, Arc<BackupTarget>>,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -143,6 +148,8 @@ impl State {
             artifacts: OrdMap::new(),
             project_settings: OrdMap::new(),
             alerts: Alerts::default(),
+            jobs: OrdMap::new(),
+            backup_targets: OrdMap::new(),
         }
     }
 

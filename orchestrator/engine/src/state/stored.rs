@@ -12,7 +12,9 @@ use std::sync::Arc;
 use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
+use crate::model::copies::BackupTarget;
 use crate::model::gateway::GatewayState;
+use crate::model::job::JobRecord;
 use crate::model::{Alerts, Artifact, ArtifactKey, ProjectSettings};
 use crate::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
@@ -78,6 +80,10 @@ pub(super) struct StoredState {
     project_settings: OrdMap<Option<ProjectName>, Arc<ProjectSettings>>,
     #[serde(default, skip_serializing_if = "is_default")]
     alerts: Alerts,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    jobs: OrdMap<ServiceKey, Arc<JobRecord>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    backup_targets: OrdMap<String, Arc<BackupTarget>>,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -123,6 +129,8 @@ impl From<State> for StoredState {
             artifacts: s.artifacts,
             project_settings: s.project_settings,
             alerts: s.alerts,
+            jobs: s.jobs,
+            backup_targets: s.backup_targets,
         }
     }
 }
@@ -181,6 +189,8 @@ impl From<StoredState> for State {
             artifacts: s.artifacts,
             project_settings: s.project_settings,
             alerts: s.alerts,
+            jobs: s.jobs,
+            backup_targets: s.backup_targets,
             by_service,
             by_node,
             by_address,

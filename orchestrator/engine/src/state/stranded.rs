@@ -18,7 +18,7 @@ impl State {
         let has_ended = task.is_complete() || service.gave_up(task) || task.is_stopped_from_outside();
         let is_idle = task.status.has_lost_process() || task.status.phase != Phase::Running && !has_ended;
         // A job may have started or succeeded, and must not run twice. Docker will tell.
-        is_idle && !service.is_one_off() && !self.is_job(service)
+        is_idle && !service.is_one_off() && !self.must_complete(service)
     }
 
     /// Whether a task is on a lost node, or stranded.
@@ -27,7 +27,7 @@ impl State {
     }
 
     /// Whether another service waits for this one to complete.
-    pub fn is_job(&self, service: &Service) -> bool {
+    pub fn must_complete(&self, service: &Service) -> bool {
         let waits = |s: &Service| {
             s.spec.depends_on.get(&service.key.service).is_some_and(|d| d.condition == DependencyCondition::Completed)
         };

@@ -60,3 +60,6 @@ pub(crate) const ROUTE_CLASHES: u32 = 11;
 pub const ALERTS: u32 = 11;
 /// Rules that keep projects apart, the dates of names on shared networks, and all addresses of a node.
 pub const ISOLATION: u32 = 11;
+
+/// Jobs, standby copies and backups.
+pub const SCHEDULES: u32 = 11;

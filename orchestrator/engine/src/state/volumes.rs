@@ -27,6 +27,8 @@ impl State {
             removal_refused: false,
             last_slot: None,
             is_primary: false,
+            standby: Box::default(),
+            backups: Box::default(),
             created_at: self.wall,
             modified: self.revision,
         }

@@ -248,6 +248,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(sample::images().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));
     all.extend(of_isolation());
+    all.extend(of_schedules());
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(
         "scale-service-by-5",
@@ -271,6 +272,13 @@ fn of_isolation() -> Vec<Fixture> {
     assert!(state.services().all(|s| s.names_since.is_some()) && state.blobs().all(|b| !b.uploaded_for.is_empty()));
     all.push(snapshot("isolation-11", state));
     all
+}
+
+fn of_schedules() -> Vec<Fixture> {
+    let (commands, state) = super::sample_schedules::history();
+    let entries =
+        commands.into_iter().map(|(name, command)| proposed(name, Proposed { request: None, by: None, command }));
+    entries.chain([snapshot("schedules-11", state)]).collect()
 }
 
 fn dir() -> PathBuf {

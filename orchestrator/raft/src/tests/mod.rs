@@ -13,6 +13,7 @@ mod sample_alerts;
 mod sample_data;
 mod sample_hosts;
 mod sample_isolation;
+mod sample_schedules;
 mod sample_shipping;
 
 use std::path::Path;

@@ -453,6 +453,7 @@ fn project() -> ProjectSpec {
         volumes: BTreeMap::new(),
         networks: BTreeSet::from(["default".to_owned()]),
         directories: Default::default(),
+        copies: Default::default(),
     }
 }
 

@@ -28,6 +28,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         volumes: Default::default(),
         networks: Default::default(),
         directories: Default::default(),
+        copies: Default::default(),
     };
     vec![
         ("report-inventory-11", Command::ReportInventory { node, inventory: Box::new(inventory()) }),

@@ -86,5 +86,6 @@ fn spec() -> ProjectSpec {
         volumes: Default::default(),
         networks: ["sso".to_owned()].into(),
         directories: Default::default(),
+        copies: Default::default(),
     }
 }

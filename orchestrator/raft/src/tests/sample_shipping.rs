@@ -60,6 +60,7 @@ fn spec(project: &ProjectName) -> ProjectSpec {
         services: [("web".parse().expect("a name"), service)].into(),
         volumes: Default::default(),
         networks: Default::default(),
+        copies: Default::default(),
         directories: [("./html".to_owned(), Directory::of(DirectoryMode::Send))].into(),
     }
 }

@@ -12,7 +12,7 @@ use crate::engine::model::Service;
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 40] = [
+const WORDS: [(&str, &str); 44] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -49,6 +49,10 @@ const WORDS: [(&str, &str); 40] = [
     ("health", "healthcheck"),
     ("failover.lost_after_ms", "x-wherry.lost_after"),
     ("failover", "x-wherry"),
+    ("job.schedules", "triggers.schedule"),
+    ("job.timeout_ms", "x-wherry.timeout"),
+    ("job.forbids_manual", "triggers (not manual)"),
+    ("job", "x-wherry"),
     ("shared_storage", "x-wherry.shared_storage"),
     ("drain_ms", "x-wherry.drain"),
     ("drain_fixed", "x-wherry.drain"),

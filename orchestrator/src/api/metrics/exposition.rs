@@ -1,7 +1,7 @@
 //! The cluster and its containers in Prometheus' text format. Containers have cAdvisor's names. Pure.
 
 use proto::id::TaskId;
-use proto::states::{NodeState, ServiceState};
+use proto::states::{NodeState, RunState, ServiceState};
 use proto::v1::{self, UsageSample};
 use proto_metrics::{Kind, Labels, Page};
 
@@ -60,6 +60,36 @@ const OF_ALERTS: &[Family<v1::Alert>] = &[("wherry_alert", "1 for each line of `
 const OF_CHANNELS: &[Family<v1::AlertChannel>] =
     &[("wherry_alert_channel_up", "0 if the last delivery has failed.", |c| c.last_error.is_empty().into())];
 
+const OF_JOBS: &[Family<v1::Job>] = &[
+    ("wherry_job_last_success_timestamp_seconds", "When a run last succeeded; 0 if none has.", |job| {
+        let good = job.runs.iter().filter(|run| run.state() == Some(RunState::Succeeded));
+        good.filter_map(|run| run.finished_at_unix_ms).max().unwrap_or(0) as f64 / 1e3
+    }),
+    ("wherry_job_runs_active", "Runs that wait, start or run.", |job| {
+        job.runs.iter().filter(|run| run.state().is_some_and(RunState::is_active)).count() as f64
+    }),
+];
+
+const OF_COPIES: &[Family<v1::CopyStatus>] = &[
+    (
+        "wherry_copy_last_success_timestamp_seconds",
+        "The moment that the last good copy has; 0 if there is none.",
+        |c| c.taken_at_unix_ms() as f64 / 1e3,
+    ),
+    ("wherry_copy_size_bytes", "The size of that copy's files.", |c| c.bytes as f64),
+    ("wherry_copy_pause_seconds", "How long the writers were paused for it.", |c| c.pause_ms as f64 / 1e3),
+    ("wherry_copy_ok", "0 if the latest attempt has failed, or the copy is overdue.", |c| c.problem.is_empty().into()),
+];
+
+pub(super) fn copies(volumes: &[v1::Volume], targets: &[v1::BackupTarget]) -> String {
+    let of_volumes = volumes.iter().flat_map(|v| {
+        let labels = |kind| Labels::of("kind", kind).and("project", &v.project).and("volume", &v.name);
+        [(labels("standby"), &v.standby), (labels("backup"), &v.backup)]
+    });
+    let of_state = targets.iter().map(|t| (Labels::of("kind", "state").and("target", &t.name), &t.state_backup));
+    render(OF_COPIES, of_volumes.chain(of_state).filter_map(|(labels, status)| Some((labels, status.as_ref()?))))
+}
+
 pub(super) fn alerts(alerts: &[v1::Alert], channels: &[v1::AlertChannel]) -> String {
     let labels = |a: &v1::Alert| {
         Labels::of("kind", &a.kind).and("subject", &a.subject).and("severity", &a.severity).and("state", &a.state)
@@ -77,7 +107,8 @@ pub(super) fn cluster(snapshot: &v1::Snapshot) -> String {
     });
     let nodes =
         snapshot.nodes.iter().filter_map(|node| Some((Labels::of("node", &node.info.as_ref()?.hostname), node)));
-    render(OF_SERVICES, services) + &render(OF_TASKS, tasks) + &render(OF_NODES, nodes)
+    let jobs = snapshot.services.iter().filter_map(|s| Some((of(s.key.as_ref()?), s.job.as_ref()?)));
+    render(OF_SERVICES, services) + &render(OF_JOBS, jobs) + &render(OF_TASKS, tasks) + &render(OF_NODES, nodes)
 }
 
 pub(super) fn node(state: &State, node: &Node, series: &[v1::UsageSeries]) -> String {

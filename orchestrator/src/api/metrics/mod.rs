@@ -53,7 +53,9 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
         "cluster" => {
             let snapshot = snapshot::snapshot(&state, &api.views, Vec::new(), &Default::default(), api.clock.wall())?;
             let channels = Vec::from_iter(super::alerts::channels(&state, None));
-            exposition::cluster(&snapshot) + &exposition::alerts(&api.alerts(&state, None), &channels)
+            exposition::cluster(&snapshot)
+                + &exposition::copies(&snapshot.volumes, &api.backup_targets(&state))
+                + &exposition::alerts(&api.alerts(&state, None), &channels)
         }
         _ => {
             let node = name.strip_prefix("node/").and_then(|id| state.node(id.parse().ok()?));

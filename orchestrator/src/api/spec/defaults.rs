@@ -16,7 +16,8 @@ pub(in crate::api) fn fill_defaults(project: &mut v1::ProjectSpec) -> Vec<String
     for (name, service) in &mut project.services {
         or(&mut service.replicas, service.replica_count.unwrap_or_default());
         if !is_written_out(service) {
-            if service.replicas == 0 && service.replica_count.is_none() && service.mode() != v1::ServiceMode::Global {
+            let has_no_count = service.replicas == 0 && service.replica_count.is_none();
+            if has_no_count && service.job.is_none() && service.mode() != v1::ServiceMode::Global {
                 notices.push(format!("service `{name}` has 0 replicas, so nothing runs; set `replica_count`"));
             }
             service.container.get_or_insert_default().stop_grace_ms.get_or_insert(STOP_GRACE_DEFAULT_MS);

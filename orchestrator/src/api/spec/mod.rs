@@ -4,6 +4,7 @@
 
 mod defaults;
 mod routes;
+mod schedules;
 mod values;
 
 use crate::access::CallContext;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use tonic::Status;
 
 use super::{field_paths, refusal};
-use crate::engine::{Command, Outcome, Rejection, Stamped, State, apply};
+use crate::engine::{Command, Outcome, Rejection, Stamped, State, apply, copies};
 use crate::errors;
 pub(super) use defaults::fill_defaults;
 pub(super) use routes::admit_middlewares;
@@ -38,12 +39,16 @@ pub(super) fn admit(
     let caller = call.caller();
     let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, .. } = request;
     let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
-    let notices = fill_defaults(&mut wire);
+    let mut notices = fill_defaults(&mut wire);
     let mut problems = values::check(&wire);
     let spec = required("project", Some(wire.clone())).or_else(|error| {
         problems.extend(unreadable(error));
         readable_part(wire).ok_or_else(|| errors::invalid(problems.clone()))
     })?;
+    problems.extend(schedules::check(&spec));
+    if problems.is_empty() {
+        notices.extend(copies::notices::of(state, &spec));
+    }
     if !wait_for_capacity {
         problems.extend(oversized(&spec, state));
     }
@@ -112,7 +117,8 @@ fn too_many(path: &str, replicas: impl Iterator<Item = u32>) -> Option<v1::Field
 fn oversized(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
     let mut problems = Vec::new();
     let reserves = |s: &ServiceSpec| {
-        s.reservations != Reservations::default() && (s.replicas > 0 || s.mode == ServiceMode::Global)
+        s.reservations != Reservations::default()
+            && (s.replicas > 0 || s.job.is_some() || s.mode == ServiceMode::Global)
     };
     for (name, service) in spec.services.iter().filter(|(_, service)| reserves(service)) {
         let Reservations { cpu_millis, memory_bytes } = service.reservations;
@@ -164,4 +170,12 @@ fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
             ..Default::default()
         }
     })
+}
+
+/// The notices about databases without a copy. Nobody wants those on a laptop.
+pub(super) fn advice(command: &Command, state: &State, is_dev: bool) -> Vec<String> {
+    match command {
+        Command::PutProject { spec, .. } if !is_dev => copies::notices::uncopied_databases(state, spec),
+        _ => Vec::new(),
+    }
 }

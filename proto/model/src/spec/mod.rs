@@ -5,9 +5,12 @@
 
 mod connectivity;
 mod container;
+mod copies;
+mod copy_rules;
 mod failover;
 mod hooks;
 mod isolation;
+mod job;
 mod kernel;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
@@ -28,9 +31,15 @@ pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
     is_configuration, is_file,
 };
+pub use copies::{
+    BACKUP_HOOK_DEFAULT_MS, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy, MAX_PAUSE_DEFAULT_MS, MAX_PAUSE_MS,
+    Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy,
+};
+pub use copy_rules::{CopyProblem, copy_problems};
 pub use failover::{Failover, OnLost};
 pub use hooks::{Hook, Hooks};
 pub use isolation::{Device, DeviceRequest, Isolation, Namespace};
+pub use job::{Concurrency, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, JobSchedule, JobSpec};
 pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
 pub use upload::{Directory, DirectoryMode, Upload};
 
@@ -53,6 +62,9 @@ pub struct ProjectSpec {
     /// What was decided for the Compose file's relative paths, by paths such as `./data`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub directories: BTreeMap<String, Directory>,
+    /// By the keys of `volumes`. It is apart from them, because a change of a volume replaces containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copies: BTreeMap<String, CopyPolicy>,
 }
 
 impl ProjectSpec {
@@ -144,6 +156,9 @@ pub struct ServiceSpec {
     /// How the gateway reaches it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub routes: Vec<Route>,
+    /// Set for a job, whose `replicas` is 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub job: Option<JobSpec>,
 }
 
 impl ServiceSpec {
@@ -549,6 +564,7 @@ impl Default for ServiceSpec {
             drain_fixed: false,
             shared_storage: BTreeSet::new(),
             routes: Vec::new(),
+            job: None,
             failover: Failover::default(),
             links: BTreeMap::new(),
             connectivity: None,

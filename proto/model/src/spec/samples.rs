@@ -257,6 +257,7 @@ pub fn service() -> ServiceSpec {
             .into(),
         }),
         drain_fixed: true,
+        job: Some(job()),
         shared_storage: ["/mnt/nfs".to_owned()].into(),
         routes: vec![crate::route::Route {
             backend_tls: false,
@@ -289,6 +290,7 @@ pub fn project() -> ProjectSpec {
         volumes: BTreeMap::from([("db".to_owned(), volume())]),
         networks: ["back".to_owned(), "front".to_owned()].into(),
         directories: BTreeMap::from([("./data".to_owned(), directory())]),
+        copies: BTreeMap::from([("data".to_owned(), copy_policy())]),
     }
 }
 
@@ -299,4 +301,34 @@ fn upload() -> Upload {
 fn directory() -> Directory {
     let (fingerprint, path, node) = ("f".to_owned(), "/srv/shop/data".to_owned(), "pi".to_owned());
     Directory { mode: DirectoryMode::Fill, fingerprint, seed: Some(upload()), path, node }
+}
+
+fn nightly() -> Cron {
+    Cron { expression: "0 3 * * *".to_owned(), timezone: "Europe/Paris".to_owned() }
+}
+
+pub fn job() -> JobSpec {
+    let schedules = vec![JobSchedule { cron: nightly(), concurrency: Concurrency::Queue, skips_missed: true }];
+    JobSpec { schedules, forbids_manual: true, timeout_ms: Some(60_000), retries: 2, every_node: true }
+}
+
+pub fn copy_policy() -> CopyPolicy {
+    let hook = |program: &str| BackupHook {
+        service: "web".parse().expect("a name"),
+        command: vec![program.to_owned()],
+        user: Some("70".to_owned()),
+        timeout_ms: Some(5_000),
+    };
+    let keep = Retention { last: 1, hourly: 2, daily: 3, weekly: 4, monthly: 5, yearly: 6 };
+    CopyPolicy {
+        standby: Some(StandbyPolicy { every_ms: 60_000, max_age_ms: Some(300_000) }),
+        backup: Some(BackupPolicy {
+            schedule: nightly(),
+            target: "offsite".to_owned(),
+            keep,
+            before: vec![hook("/dump")],
+            after: vec![hook("/clean")],
+        }),
+        max_pause_ms: Some(2_000),
+    }
 }

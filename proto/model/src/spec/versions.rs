@@ -15,6 +15,7 @@ pub(super) const UNLESS_STOPPED: u32 = 11;
 
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
 const ADDED: &[(&str, u32)] = &[
+    ("copies", 11),
     ("directories", 11),
     ("services.*.connectivity", 10),
     ("services.*.container.hooks", 10),
@@ -32,6 +33,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.drain_fixed", 10),
     ("services.*.health.check.probe.grpc", 10),
     ("services.*.failover", 10),
+    ("services.*.job", 11),
     ("services.*.links", 10),
     ("services.*.ports.among", 10),
     ("services.*.restart.unless_complete", 10),
@@ -77,7 +79,7 @@ mod tests {
     fn samples() -> Vec<ProjectSpec> {
         let whole = project();
         let with = |restart: RestartPolicy, health: HealthSpec| {
-            let mut spec = ProjectSpec { directories: Default::default(), ..whole.clone() };
+            let mut spec = ProjectSpec { directories: Default::default(), copies: Default::default(), ..whole.clone() };
             for volume in spec.volumes.values_mut() {
                 *volume = super::super::VolumeSpec { labels: volume.labels.clone(), ..Default::default() };
             }
@@ -143,6 +145,8 @@ mod tests {
             include_str!("container.rs"),
             include_str!("failover.rs"),
             include_str!("hooks.rs"),
+            include_str!("copies.rs"),
+            include_str!("job.rs"),
             include_str!("isolation.rs"),
             include_str!("kernel.rs"),
             include_str!("upload.rs"),

@@ -60,5 +60,6 @@ fn everywhere(state: &State) -> ProjectSpec {
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
         directories: Default::default(),
+        copies: Default::default(),
     }
 }

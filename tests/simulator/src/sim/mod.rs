@@ -21,6 +21,7 @@ pub mod docker;
 pub mod end;
 pub mod event;
 pub mod image;
+pub mod jobs;
 pub mod leader;
 pub mod log;
 pub mod many;

@@ -205,6 +205,7 @@ impl World {
             volumes: BTreeMap::new(),
             networks: BTreeSet::new(),
             directories: Default::default(),
+            copies: Default::default(),
         };
         let count = self.rng.range(1, 4) as usize;
         for at in 0..count {

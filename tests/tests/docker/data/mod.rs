@@ -7,5 +7,5 @@ mod edits;
 mod location;
 mod outsiders;
 mod recovery;
-mod setup;
+pub mod setup;
 mod take_over;

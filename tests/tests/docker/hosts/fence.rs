@@ -5,13 +5,12 @@
 use std::time::Instant;
 
 use rustix::process::{Signal, kill_process};
-use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::{amount, figures};
 
-use crate::hosts::setup::{cut_until_replaced, eventually, leader, running, three_servers, until_whole};
+use crate::hosts::setup::{cut_until_replaced, eventually, leader, running, start_again, three_servers, until_whole};
 
 fn uptimes(host: &Host) -> Vec<f64> {
     let log = host.engine.attempt(&["logs", "p-one-1"]).unwrap_or_default();
@@ -42,9 +41,7 @@ fn the_old_container_has_ended_before_the_new_one_begins() {
 
         cluster.reconnect(at);
         if signal == Signal::KILL {
-            let (name, server) = (format!("h{at}"), Cluster::address(0).to_string());
-            let verb = if at == 0 { vec!["init"] } else { vec!["join", &server] };
-            host.cluster(&[verb, vec!["--name", &name]].concat()).expect(0);
+            start_again(&cluster, at);
         }
         kill_process(host.process("agent"), Signal::CONT).expect("the agent runs");
         until_whole(&cluster);

@@ -42,6 +42,14 @@ pub fn join(cluster: &Cluster, at: usize, through: usize, token: &str) {
     host.cluster(&["join", &server, "--token-file", "token", "--name", &format!("h{at}")]).expect(0);
 }
 
+/// Starts the programs of a host that do not run.
+#[track_caller]
+pub fn start_again(cluster: &Cluster, at: usize) {
+    let (name, server) = (format!("h{at}"), Cluster::address(0).to_string());
+    let verb = if at == 0 { vec!["init"] } else { vec!["join", &server] };
+    cluster.hosts[at].cluster(&[verb, vec!["--name", &name]].concat()).expect(0);
+}
+
 #[track_caller]
 pub fn until_whole(cluster: &Cluster) {
     let all = |kind, holds: fn(&serde_json::Value) -> bool| {

@@ -79,7 +79,7 @@ fn check(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>], one: &Wanted<'_>
     if copies.iter().any(|copy| copy.removing) && !copies.iter().any(|copy| copy.is_live()) {
         return Some(problem(&one.field(), &format!("{need} is being removed"), "wait for that, and apply again"));
     }
-    if one.spec.replicas == 0 && one.spec.mode == ServiceMode::Replicated {
+    if one.spec.replicas == 0 && one.spec.job.is_none() && one.spec.mode == ServiceMode::Replicated {
         return None;
     }
     match location {

@@ -163,6 +163,7 @@ fn record_release(state: &mut State, name: ProjectName) {
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
         directories: BTreeMap::new(),
+        copies: BTreeMap::new(),
     };
     let mut spec = present.as_ref().map_or(empty, |project| (**project.spec()).clone());
     for service in state.services_of(&spec.name).filter(|service| !service.removing && !service.is_one_off()) {

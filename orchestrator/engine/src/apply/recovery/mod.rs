@@ -63,6 +63,8 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::UndoProject { .. }
             | Command::ChangeVolume { .. }
             | Command::GrantVolume { .. }
+            | Command::StepJobs { .. }
+            | Command::ChangeCopies { .. }
     );
     let why = "the cluster was restored and has not taken over what runs; run `ctl cluster adopt` first";
     (changes_tasks && state.is_paused()).then(|| Outcome::Rejected(Rejection::WrongState(why.to_owned())))
@@ -122,6 +124,7 @@ fn drop_sealed(state: &mut State) {
     super::project_settings::forget_sealed(state);
     state.alerts.channels.clear();
     state.alerts.tracked.clear();
+    state.backup_targets.clear();
     (state.authority, state.sealing) = (None, Arc::default());
     state.gateway = Arc::new(GatewayState { settings: state.gateway.settings.clone(), ..GatewayState::default() });
     state.identities.clear();

@@ -9,6 +9,7 @@ use super::edit::{abandon, forget, new_record, retry_blocked, update};
 use super::records::follow_manifest;
 use crate::apply::{Refused, done};
 use crate::command::VolumeAction;
+use crate::copies::standby::would_be_wasted;
 use crate::model::volume::title;
 use crate::model::{Volume, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
@@ -75,7 +76,7 @@ fn record(state: &State, key: &VolumeKey, action: VolumeAction) -> Result<Volume
     Ok(Volume { abandoned: true, external, ..new_record(state, key.clone(), name) })
 }
 
-fn check(state: &State, volume: &Volume, action: VolumeAction) -> Result<(), String> {
+pub(super) fn check(state: &State, volume: &Volume, action: VolumeAction) -> Result<(), String> {
     use VolumeAction::{Abandon, ForceRemove, Lock, MoveTo, Remove, Unlock, Use, UseEmpty};
     let key = &volume.key;
     let copies = state.copies(&key.project, &volume.docker_name);
@@ -84,8 +85,10 @@ fn check(state: &State, volume: &Volume, action: VolumeAction) -> Result<(), Str
         Remove | ForceRemove => return check_removal(state, volume, action == ForceRemove),
         Unlock => return Ok(()),
         _ if volume.removing => "is being removed",
+        UseEmpty if let Some(why) = copies.iter().find_map(|copy| would_be_wasted(state, copy)) => return Err(why),
         Use | UseEmpty => return check_choice(state, volume, action == UseEmpty),
         Abandon if state.is_node_up(key.node) => "is not lost: its node answers",
+        Abandon if let Some(why) = would_be_wasted(state, volume) => return Err(why),
         Lock | MoveTo(_) if volume.external => "is external: Wherry does not copy it",
         Lock | MoveTo(_) if volume.is_path() => "is a host path: stop its services, and copy it with the host's tools",
         Lock if key.slot().is_some() => {
@@ -202,7 +205,7 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     retry_blocked(state, key.node, name);
 }
 
-fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
+pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
     update(state, key, |volume| volume.locked_until = None);
     let source = (*state.volumes[key]).clone();
     let earlier = state.record_on(&key.project, &source.docker_name, node).filter(|_| state.has_inventories());
@@ -214,7 +217,14 @@ fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
     if let Some(earlier) = earlier {
         state.remove_volume(&earlier);
     }
-    state.insert_volume(Volume { key: target, abandoned: false, is_new: false, labelled: false, ..source });
+    state.insert_volume(Volume {
+        key: target,
+        abandoned: false,
+        is_new: false,
+        labelled: false,
+        standby: Box::default(),
+        ..source
+    });
     state.record(key.title(), "volume-moved", format!("to {}", state.node_name(node)));
     abandon(state, key);
 }

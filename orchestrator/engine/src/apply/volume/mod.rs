@@ -7,6 +7,7 @@
 
 mod actions;
 mod by_key;
+mod copies;
 mod edit;
 mod grants;
 mod inventory;
@@ -14,6 +15,7 @@ mod migration;
 mod records;
 
 pub(super) use actions::{change, end_lock};
+pub(super) use copies::change as change_copies;
 pub(super) use edit::{forget, replace_tasks};
 pub(super) use grants::grant;
 pub(super) use inventory::{keep_refused, report as report_inventory};

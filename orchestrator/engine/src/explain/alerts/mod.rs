@@ -4,6 +4,7 @@
 
 mod certificates;
 mod hosts;
+mod schedules;
 mod services;
 mod timing;
 
@@ -55,6 +56,7 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     }
     hosts::find(state, moment, &mut found);
     services::find(state, moment, &mut found);
+    schedules::find(state, moment, &mut found);
     certificates::find(state, moment.wall, &mut found);
     for lines in found.values_mut().flat_map(|condition| condition.alert.affected.values_mut()) {
         if lines.len() > AFFECTED_MAX {

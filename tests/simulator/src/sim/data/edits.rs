@@ -32,6 +32,7 @@ pub fn new_file(rng: &mut Rng, name: ProjectName) -> ProjectSpec {
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
         directories: Default::default(),
+        copies: Default::default(),
     };
     for service in &SERVICES[..rng.range(1, 3) as usize] {
         let container = Arc::new(ContainerSpec { image: "app:0".to_owned(), ..ContainerSpec::default() });

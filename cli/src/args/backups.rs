@@ -1,0 +1,218 @@
+//! The command line of `ctl backup`.
+
+use std::path::PathBuf;
+
+use clap::{Args as ClapArgs, Subcommand};
+use proto::id::ProjectName;
+use proto::v1;
+
+use super::options::{ListArgs, Output};
+use crate::name::kind::NameKind;
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = BACKUP_HELP, arg_required_else_help = true)]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    pub command: BackupCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum BackupCommand {
+    /// Add, list and remove the places that backups go to
+    #[command(subcommand)]
+    Target(TargetCommand),
+    /// List the snapshots that the targets have
+    #[command(alias = "ls")]
+    List(BackupListArgs),
+    /// Make backups now
+    Run {
+        /// What to back up [default: all volumes with a `backup`, and the cluster's state]
+        #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
+        subject: Option<BackupSubject>,
+    },
+    /// Restore volumes from a snapshot, and keep their previous content
+    Restore(BackupRestoreArgs),
+    /// Download a target's data, and check that it is intact
+    Verify {
+        /// The target [default: each of them]
+        target: Option<String>,
+        /// Check only the repository's structure
+        #[arg(long)]
+        quick: bool,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum TargetCommand {
+    /// Add a restic repository, and create it if there is none
+    Add(Box<TargetAddArgs>),
+    /// List the targets, without their keys
+    #[command(alias = "ls")]
+    List(ListArgs),
+    /// Forget a target that no project uses; its repository is not touched
+    #[command(alias = "rm")]
+    Remove {
+        /// The target, as `ctl backup target list` shows it
+        name: String,
+    },
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = ADD_HELP)]
+pub struct TargetAddArgs {
+    /// The name that Compose files give in `backup.to`
+    pub name: String,
+    /// The repository as restic names it, such as s3:https://HOST/BUCKET
+    pub location: String,
+    /// Read the repository's password from this file; `-` is standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "new_password_file")]
+    pub password_file: Option<PathBuf>,
+    /// Generate a password, and write it to this new file
+    #[arg(long, value_name = "FILE")]
+    pub new_password_file: Option<PathBuf>,
+    /// A file of NAME=VALUE lines with the storage's keys
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<PathBuf>,
+    /// Take this variable from ctl's environment; can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub env: Vec<String>,
+    /// Only this project may use it; can be repeated [default: all]
+    #[arg(long, short, value_name = "NAME", add = NameKind::Projects)]
+    pub project: Vec<String>,
+    /// Also save the cluster's state there, on this schedule
+    #[arg(long, value_name = "CRON")]
+    pub state_schedule: Option<String>,
+    /// The time zone of that schedule [default: UTC]
+    #[arg(long, value_name = "ZONE", requires = "state_schedule")]
+    pub timezone: Option<String>,
+    /// How many snapshots of the state are kept: last, hourly, daily, weekly, monthly, yearly
+    #[arg(long, value_name = "RULES", default_value = "daily=7,weekly=4", value_parser = retention)]
+    #[arg(requires = "state_schedule")]
+    pub state_keep: v1::Retention,
+    /// Replace the target of this name, with all its settings
+    #[arg(long)]
+    pub replace: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct BackupListArgs {
+    /// Only the snapshots of this project or volume
+    #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
+    pub subject: Option<BackupSubject>,
+    /// Read only this target
+    #[arg(long, value_name = "NAME")]
+    pub target: Option<String>,
+    #[command(flatten)]
+    pub output: Output,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = RESTORE_HELP)]
+pub struct BackupRestoreArgs {
+    /// All volumes of a project, or one of them
+    #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
+    pub subject: BackupSubject,
+    /// The start of a snapshot's id [default: the newest of each volume]
+    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub snapshot: Option<String>,
+    /// Read only this target
+    #[arg(long, value_name = "NAME")]
+    pub target: Option<String>,
+    /// Restore onto this node [default: the volume's own, unless it is lost]
+    #[arg(long, value_name = "NODE", add = NameKind::Nodes)]
+    pub to: Option<String>,
+    /// Restore one volume under another name, and leave the original alone
+    #[arg(long = "as", value_name = "[PROJECT/]VOLUME", value_parser = new_name)]
+    pub rename: Option<BackupSubject>,
+    /// Do not ask
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+/// A project and the key of a volume. A part that was left out is empty, as in the API.
+#[derive(Debug, Clone, Default)]
+pub struct BackupSubject {
+    pub project: String,
+    pub volume: String,
+}
+
+impl BackupSubject {
+    pub fn is_in(&self, backup: &v1::BackupSnapshot) -> bool {
+        (self.project.is_empty() || self.project == backup.project)
+            && (self.volume.is_empty() || backup.volumes.contains_key(&self.volume))
+    }
+}
+
+impl std::fmt::Display for BackupSubject {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}{}{}", self.project, if self.volume.is_empty() { "" } else { "/" }, self.volume)
+    }
+}
+
+fn subject(text: &str) -> Result<BackupSubject, String> {
+    let (project, volume) = text.split_once('/').unwrap_or((text, ""));
+    project.parse::<ProjectName>().map_err(|error| error.to_string())?;
+    // `shop/$UNSET` must not mean the whole project.
+    if text.ends_with('/') {
+        return Err("a volume must follow the slash".to_owned());
+    }
+    Ok(BackupSubject { project: project.to_owned(), volume: volume.to_owned() })
+}
+
+fn new_name(text: &str) -> Result<BackupSubject, String> {
+    match text {
+        "" => Err("name a volume".to_owned()),
+        _ if text.contains('/') => subject(text),
+        _ => Ok(BackupSubject { project: String::new(), volume: text.to_owned() }),
+    }
+}
+
+fn retention(text: &str) -> Result<v1::Retention, String> {
+    let mut keep = v1::Retention::default();
+    for rule in text.split(',').map(str::trim) {
+        let (period, count) = rule.split_once('=').unwrap_or((rule, ""));
+        let field = match period {
+            "last" => &mut keep.last,
+            "hourly" => &mut keep.hourly,
+            "daily" => &mut keep.daily,
+            "weekly" => &mut keep.weekly,
+            "monthly" => &mut keep.monthly,
+            "yearly" => &mut keep.yearly,
+            _ => return Err(format!("`{period}` is not last, hourly, daily, weekly, monthly or yearly")),
+        };
+        *field = count.parse().map_err(|_| format!("write a number, as in {period}=7"))?;
+    }
+    Ok(keep)
+}
+
+const BACKUP_HELP: &str = "\
+EXAMPLES
+  ctl backup target add offsite s3:https://s3.example.com/backups \\
+      --new-password-file offsite.password --env-file s3.env
+  ctl backup run shop
+  ctl backup list shop/pgdata
+  ctl backup restore shop
+  ctl backup verify offsite
+
+A volume asks for backups in its Compose file:
+  x-wherry: {backup: {schedule: \"0 3 * * *\", to: offsite}}";
+
+const ADD_HELP: &str = "\
+EXAMPLES
+  ctl backup target add offsite s3:https://s3.example.com/backups \\
+      --new-password-file offsite.password --state-schedule @daily \\
+      --env AWS_ACCESS_KEY_ID --env AWS_SECRET_ACCESS_KEY
+  ctl backup target add offsite s3:https://s3.example.com/backups \\
+      --password-file offsite.password --env-file s3.env
+
+Keep the password outside the cluster: no backup can be read without it.
+To restore the cluster's state, you also need a server's seal.key.";
+
+const RESTORE_HELP: &str = "\
+EXAMPLES
+  ctl backup restore shop               the newest snapshot of each volume
+  ctl backup restore shop/pgdata --snapshot 4f2a91c0 --to host-c
+  ctl backup restore shop/pgdata --as staging/pgdata
+
+Tasks stop only after the download. On a new cluster, add the target, restore,
+and then run `ctl apply`.";

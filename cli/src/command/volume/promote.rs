@@ -1,0 +1,31 @@
+//! `ctl volume promote`: continues on the standby copy of a volume that is lost or missing.
+
+use proto::v1;
+
+use super::choice::{ChosenVolume, choose};
+use super::users::until_users_run;
+use crate::args::VolumeChoice;
+use crate::client::copies::CopyCall;
+use crate::command::copy_progress;
+use crate::command::delete::agree;
+use crate::exit::{Exit, Failure};
+use crate::session::Session;
+use crate::time::age_since;
+
+pub(super) async fn run(session: &mut Session, volume: &str, yes: bool) -> Result<Exit, Failure> {
+    let chosen = choose(session, &VolumeChoice { volume: volume.to_owned(), node: None, yes }, true).await?;
+    let ChosenVolume { client, volume, title } = &chosen;
+    let before = client.snapshot("", 0).await?;
+    let Some((place, at)) = volume.standby.as_ref().and_then(|copy| Some((&copy.place, copy.taken_at_unix_ms?))) else {
+        let hint = format!("`{} backup list {}` shows whether it has a backup", session.ctl(), volume.project);
+        return Err(Failure::refused(format!("{title} has no standby copy")).hint(hint));
+    };
+    let age = age_since(before.at_unix_ms, at);
+    session.terminal.say(&format!(
+        "the standby copy on {place} is {age} old: later writes to {title} are lost to its services; the old copy is kept"
+    ));
+    agree(session, yes, "Continue on the standby copy?")?;
+    let request = v1::PromoteVolumeRequest { project: volume.project.clone(), volume: chosen.api_name() };
+    copy_progress::follow(session, client, CopyCall::Promote(request)).await?;
+    until_users_run(session, client, &before, &volume.project, std::slice::from_ref(&volume.name)).await
+}

@@ -1,0 +1,43 @@
+//! Defines and removes backup targets.
+
+use std::sync::Arc;
+
+use crate::model::copies::{BackupTarget, CopyChange};
+use crate::state::State;
+
+const TARGETS_MAX: usize = 32;
+
+pub(super) fn put(state: &mut State, name: &str, target: &BackupTarget, replace: bool) -> Result<(), String> {
+    let mut target = BackupTarget { created_at: state.wall, ..target.clone() };
+    match state.backup_target(name) {
+        Some(_) if !replace => return Err(format!("the backup target `{name}` exists; pass --replace to change it")),
+        Some(known) if known.location == target.location => target.state_backups = known.state_backups.clone(),
+        None if state.backup_targets.len() >= TARGETS_MAX => {
+            return Err(format!("a cluster can have {TARGETS_MAX} backup targets; remove one"));
+        }
+        _ => {}
+    }
+    state.backup_targets.insert(name.to_owned(), Arc::new(target));
+    Ok(())
+}
+
+pub(super) fn remove(state: &mut State, name: &str) -> Result<(), String> {
+    let unknown = || format!("there is no backup target `{name}`; `ctl backup target list` shows them");
+    let allowed = &state.backup_target(name).ok_or_else(unknown)?.projects;
+    for project in state.projects().filter(|project| allowed.is_empty() || allowed.contains(&project.name)) {
+        if project.spec().copies.values().flat_map(|policy| &policy.backup).any(|backup| backup.target == name) {
+            return Err(format!("project {} is backed up to `{name}`; change its Compose file first", project.name));
+        }
+    }
+    state.backup_targets.remove(name);
+    Ok(())
+}
+
+/// The call, the target's name and the detail for the audit; `None` for the leader's own changes.
+pub(super) fn describe(change: &CopyChange) -> Option<(&'static str, &str, String)> {
+    match change {
+        CopyChange::PutTarget { name, target, .. } => Some(("PutBackupTarget", name, target.location.clone())),
+        CopyChange::RemoveTarget { name } => Some(("RemoveBackupTarget", name, String::new())),
+        _ => None,
+    }
+}

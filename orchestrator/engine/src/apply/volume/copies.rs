@@ -1,0 +1,156 @@
+//! Records the copies that the leader has had made, and switches several volumes to one of them at once.
+
+use proto_model::revision::Time;
+use std::sync::Arc;
+
+use super::actions::{check, move_to};
+use super::edit::{retry_blocked, update};
+use super::records::follow_manifest;
+use crate::apply::{backup_targets, done};
+use crate::command::VolumeAction;
+use crate::copies::standby;
+use crate::model::Volume;
+use crate::model::copies::{
+    CopyChange, CopyFailure, CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror, SwitchCause, VolumeSet,
+};
+use crate::outcome::{Outcome, Rejection};
+use crate::state::State;
+use crate::words::ago;
+
+/// Short, because the tasks stay stopped for this long if the leader dies.
+const LOCK_MS: u64 = 10_000;
+
+type CopyOutcome = Result<GoodCopy, String>;
+
+pub(in crate::apply) fn change(state: &mut State, change: &CopyChange) -> Outcome {
+    match make(state, change) {
+        Ok(()) => done(state, true),
+        Err(why) => Outcome::Rejected(Rejection::WrongState(why)),
+    }
+}
+
+fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
+    let now = state.clock;
+    match change {
+        CopyChange::PutTarget { name, target, replace } => backup_targets::put(state, name, target, *replace)?,
+        CopyChange::RemoveTarget { name } => backup_targets::remove(state, name)?,
+        CopyChange::Copied { set, kind, outcome, warnings } => {
+            for volume in records(state, set)? {
+                announce(state, volume.key.title(), *kind, volume.copy_log(*kind), outcome, warnings);
+                update(state, &volume.key, |volume| match kind {
+                    CopyKind::Standby => note(&mut volume.standby, outcome, now),
+                    CopyKind::Backup => note(&mut volume.backups, outcome, now),
+                });
+            }
+        }
+        CopyChange::StateSaved { target: name, outcome, warnings } => {
+            let mut target = Arc::clone(state.backup_target(name).ok_or("the target was removed")?);
+            announce(state, format!("target:{name}"), CopyKind::Backup, &target.state_backups, outcome, warnings);
+            note(&mut Arc::make_mut(&mut target).state_backups, outcome, now);
+            state.backup_targets.insert(name.clone(), target);
+        }
+        CopyChange::DropStandby { set } => {
+            for volume in records(state, set)? {
+                if standby::is_unwanted(state, &volume) {
+                    update(state, &volume.key, |volume| *volume.standby = CopyLog::default());
+                }
+            }
+        }
+        CopyChange::Lock { set, prolong } => lock(state, set, *prolong)?,
+        CopyChange::Unlock { set } => records(state, set)?
+            .iter()
+            .for_each(|volume| update(state, &volume.key, |volume| volume.locked_until = None)),
+        CopyChange::Switch { set, to, cause } => switch(state, set, to, *cause)?,
+    }
+    Ok(())
+}
+
+fn records(state: &State, set: &VolumeSet) -> Result<Vec<Arc<Volume>>, String> {
+    Ok(state.volumes_of_set(set).ok_or("a volume was removed meanwhile")?.into_iter().cloned().collect())
+}
+
+fn note(log: &mut CopyLog, outcome: &CopyOutcome, at: Time) {
+    let in_a_row = log.failure.take().map_or(1, |failure| failure.in_a_row.saturating_add(1));
+    match outcome {
+        Ok(copy) => log.last_good = Some(copy.clone()),
+        Err(cause) => log.failure = Some(CopyFailure { cause: cause.clone(), at, in_a_row }),
+    }
+}
+
+/// A standby copy is renewed too often for an event each time.
+fn announce(
+    state: &mut State,
+    subject: String,
+    kind: CopyKind,
+    before: &CopyLog,
+    outcome: &CopyOutcome,
+    warnings: &[String],
+) {
+    let event = match outcome.as_ref().map(|copy| &copy.place) {
+        Err(_) if kind == CopyKind::Standby && before.failure.is_some() => None,
+        Err(cause) => Some(("failed", cause.clone())),
+        Ok(CopyPlace::Target(name)) => Some(("saved", format!("to {name}"))),
+        Ok(CopyPlace::Mirror(to))
+            if before.failure.is_none() && before.mirror().is_some_and(|was| was.node == to.node) =>
+        {
+            None
+        }
+        Ok(CopyPlace::Mirror(to)) => Some(("ready", format!("on {}", state.node_name(to.node)))),
+    };
+    for (word, message) in event.into_iter().chain(warnings.iter().map(|warning| ("warned", warning.clone()))) {
+        state.record(subject.clone(), &format!("{}-{word}", kind.as_str()), message);
+    }
+}
+
+fn lock(state: &mut State, set: &VolumeSet, prolong: bool) -> Result<(), String> {
+    let (volumes, until) = (records(state, set)?, state.clock.after_ms(LOCK_MS));
+    check_each(&volumes, |volume| match (volume.locked_until, prolong) {
+        (Some(_), false) => Err("is being copied already; wait for that".to_owned()),
+        (None, true) => Err("has lost its lock; try again".to_owned()),
+        _ => check(state, volume, VolumeAction::Lock),
+    })?;
+    volumes.iter().for_each(|volume| update(state, &volume.key, |volume| volume.locked_until = Some(until)));
+    Ok(())
+}
+
+fn check_each(volumes: &[Arc<Volume>], check: impl Fn(&Volume) -> Result<(), String>) -> Result<(), String> {
+    volumes.iter().try_for_each(|volume| check(volume).map_err(|why| format!("volume {} {why}", volume.key.title())))
+}
+
+fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -> Result<(), String> {
+    let volumes = records(state, set)?;
+    if cause == SwitchCause::Promotion && !volumes.iter().any(|volume| state.is_volume_lost(volume)) {
+        return Err(format!("{} is back with newer data, which stays in use", state.node_name(set.node)));
+    }
+    if to.node != set.node {
+        check_each(&volumes, |volume| check(state, volume, VolumeAction::MoveTo(to.node)))?;
+    }
+    let host = state.node_name(to.node);
+    for volume in volumes {
+        let taken = volume.standby.last_good.as_ref().map(|copy| ago(copy.taken_at, state.wall)).unwrap_or_default();
+        match cause {
+            SwitchCause::Promotion => state.record(
+                volume.key.title(),
+                "volume-promoted",
+                format!("the standby copy on {host}, taken {taken}, is used from now on"),
+            ),
+            SwitchCause::Restore => state.record(volume.key.title(), "volume-restored", format!("on {host}")),
+            SwitchCause::Move => {}
+        }
+        if volume.standby.mirror().is_some_and(|used| (used.node, &used.name) == (to.node, &to.name)) {
+            update(state, &volume.key, |volume| *volume.standby = CopyLog::default());
+        }
+        if to.node == set.node {
+            // Something else may have created the volume again, without labels.
+            let labelled = state.found(to.node, &volume.docker_name).is_some_and(|found| found.labelled);
+            update(state, &volume.key, |volume| {
+                (volume.locked_until, volume.is_new, volume.labelled) = (None, false, labelled)
+            });
+            retry_blocked(state, to.node, &volume.docker_name);
+        } else {
+            move_to(state, &volume.key, to.node);
+        }
+    }
+    follow_manifest(state, &set.project);
+    Ok(())
+}

@@ -1,0 +1,128 @@
+//! When backups are due, and which nodes can reach a target.
+
+use proto_model::id::{NodeId, ProjectName};
+use proto_model::needs::Permission;
+use proto_model::node::{FEATURE_RESTIC, FEATURE_SERVER_HOST};
+use proto_model::revision::{Time, Wall};
+use proto_model::spec::{BackupPolicy, Cron, Retention};
+use proto_schedule::Schedule;
+
+use super::group::{Group, groups};
+use crate::model::copies::{BackupTarget, CopyKind, CopyLog};
+use crate::model::{Node, Release, Volume};
+use crate::placement::filter::usable;
+use crate::state::State;
+
+/// The back ends that restic reaches by itself. The others use the host's files or programs.
+pub const NETWORK_SCHEMES: [&str; 6] = ["s3:", "b2:", "azure:", "gs:", "swift:", "rest:"];
+/// The delay after a failure doubles from the first to the last.
+const RETRY_MS: [u64; 2] = [60_000, 3_600_000];
+/// A backup from further in the future shows that the clock was set back.
+const SKEW_MS: u64 = 60_000;
+
+/// Each group with one policy: every hook once, and a retention that keeps what any of its volumes keeps.
+pub fn all(state: &State) -> Vec<(Group, BackupPolicy)> {
+    let with_policy = |group: Group| {
+        let policies = group.volumes().iter().filter_map(|volume| state.copy_policy(volume)?.backup.clone());
+        policies.reduce(merge).map(|policy| (group, policy))
+    };
+    groups(state, CopyKind::Backup).into_iter().filter_map(with_policy).collect()
+}
+
+fn merge(mut one: BackupPolicy, other: BackupPolicy) -> BackupPolicy {
+    for (hooks, mut more) in [(&mut one.before, other.before), (&mut one.after, other.after)] {
+        more.retain(|hook| !hooks.contains(hook));
+        hooks.extend(more);
+    }
+    let (a, b) = (one.keep, other.keep);
+    let keep = Retention {
+        last: a.last.max(b.last),
+        hourly: a.hourly.max(b.hourly),
+        daily: a.daily.max(b.daily),
+        weekly: a.weekly.max(b.weekly),
+        monthly: a.monthly.max(b.monthly),
+        yearly: a.yearly.max(b.yearly),
+    };
+    let keeps_all = [a, b].contains(&Retention::default());
+    BackupPolicy { keep: if keeps_all { Retention::default() } else { keep }, ..one }
+}
+
+/// Since when the volume has existed with this kind of copy, as far as the kept releases tell.
+pub(crate) fn wanted_since(state: &State, volume: &Volume, kind: CopyKind) -> Wall {
+    let asks = |release: &&Release| {
+        let policy = release.spec.copies.get(&volume.key.name);
+        policy.is_some_and(
+            |policy| if kind == CopyKind::Backup { policy.backup.is_some() } else { policy.standby.is_some() },
+        )
+    };
+    let releases = state.project(&volume.key.project).into_iter().flat_map(|project| &project.releases);
+    releases.rev().take_while(asks).last().map_or(volume.created_at, |release| release.at.max(volume.created_at))
+}
+
+/// The first scheduled time that has no backup yet.
+pub fn due(state: &State, volume: &Volume, policy: &BackupPolicy, wall: Wall) -> Option<Wall> {
+    next(&policy.schedule, &volume.backups, wanted_since(state, volume, CopyKind::Backup), wall)
+}
+
+pub fn state_due(target: &BackupTarget, wall: Wall) -> Option<Wall> {
+    next(target.state_schedule.as_ref()?, &target.state_backups, target.created_at, wall)
+}
+
+fn next(cron: &Cron, log: &CopyLog, since: Wall, wall: Wall) -> Option<Wall> {
+    let last = log.last_good.as_ref().map_or(since, |copy| copy.taken_at);
+    if last.0 > wall.0.saturating_add(SKEW_MS) {
+        return Some(wall);
+    }
+    Schedule::parse(&cron.expression, &cron.timezone).ok()?.next_after(last.0).map(Wall)
+}
+
+/// A backup that has failed is tried again, also if it was started by hand.
+pub(super) fn is_due(log: &CopyLog, due: Option<Wall>, now: Time, wall: Wall) -> bool {
+    due.is_some_and(|due| match &log.failure {
+        Some(failure) => {
+            now.since_ms(failure.at) >= (RETRY_MS[0] << failure.in_a_row.saturating_sub(1).min(16)).min(RETRY_MS[1])
+        }
+        None => due <= wall,
+    })
+}
+
+/// The target, if the project may use it.
+pub fn target<'a>(state: &'a State, project: &ProjectName, name: &str) -> Result<&'a BackupTarget, String> {
+    match state.backup_target(name) {
+        None => Err(format!("there is no backup target `{name}`; an admin can define it with `ctl backup target add`")),
+        Some(target) if target.projects.is_empty() || target.projects.contains(project) => Ok(target),
+        Some(_) => Err(format!("the backup target `{name}` is for other projects; ask an admin")),
+    }
+}
+
+pub fn check(state: &State, project: &ProjectName, name: &str, node: NodeId) -> Result<(), String> {
+    check_node(state.node(node).ok_or("its node was removed")?, &target(state, project, name)?.location)
+}
+
+pub fn check_node(node: &Node, location: &str) -> Result<(), String> {
+    let (host, has) = (&node.info.hostname, |feature: &str| node.info.features.contains(feature));
+    let uses_host = !NETWORK_SCHEMES.iter().any(|scheme| location.starts_with(scheme));
+    if !has(FEATURE_RESTIC) {
+        Err(format!("{host} does not have restic 0.14 or later; install it there, as with `apt-get install restic`"))
+    } else if uses_host && !has(Permission::HostPaths.feature()) && !has(Permission::Cluster.feature()) {
+        Err(format!(
+            "this target uses the files or programs of {host}, whose agent needs `--allow host-paths` for that"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// A node to run restic on, for work that belongs to no volume. A server's host has the keys and the state anyway.
+pub fn any_node(state: &State, location: &str) -> Result<NodeId, String> {
+    let nodes = state.nodes().filter(|node| usable(node).is_ok());
+    let rank = |node: &Node| {
+        (
+            check_node(node, location).is_err(),
+            !node.conditions.disk_problem.is_empty(),
+            !node.info.features.contains(FEATURE_SERVER_HOST),
+        )
+    };
+    let best = nodes.min_by_key(|node| rank(node)).ok_or("no node is ready")?;
+    check_node(best, location).map(|()| best.info.id)
+}

@@ -1,0 +1,88 @@
+//! Decides which volumes are copied when and where, and when a standby copy takes over. The leader carries that out.
+//!
+//! # Guarantees
+//! - The volumes of one service are copied in one pause, and change their node in one log entry.
+//! - A volume that is missing or lost is never copied, and its standby copy is never dropped.
+//! - A promotion is automatic only when no fenced writer can still run, and the copy is young enough.
+
+pub mod backup;
+mod group;
+pub mod notices;
+pub mod promotion;
+pub mod restore;
+pub mod standby;
+
+use proto_model::id::NodeId;
+use proto_model::revision::{Time, Wall};
+use proto_model::spec::BackupPolicy;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::copies::CopyKind;
+use crate::state::State;
+pub use group::{Group, groups, takes_copies};
+use promotion::Promotion;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Work {
+    Promote(Promotion),
+    Standby(Group, NodeId),
+    DropStandby(Group),
+    Backup(Group, BackupPolicy),
+    /// With the name of the target.
+    SaveState(String),
+}
+
+/// Whether time alone can bring work.
+pub fn is_in_use(state: &State) -> bool {
+    state.backup_targets().next().is_some() || state.projects().any(|project| !project.spec().copies.is_empty())
+}
+
+/// What is due now, the most urgent first. The same work is returned until its outcome is recorded.
+pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
+    if state.is_paused() {
+        return Vec::new();
+    }
+    let mut work = Vec::from_iter(promotion::due(state, now).map(Work::Promote));
+    let mut standbys = groups(state, CopyKind::Standby);
+    standbys.sort_by_key(|group| {
+        let log = &group.first().standby;
+        log.failure.as_ref().map(|failure| failure.at).or(log.last_good.as_ref().map(|copy| copy.taken))
+    });
+    work.extend(
+        standbys
+            .into_iter()
+            .filter_map(|group| standby::due(state, &group, now, wall).map(|to| Work::Standby(group, to))),
+    );
+    let unwanted = state.volumes().filter(|volume| standby::is_unwanted(state, volume));
+    work.extend(unwanted.map(|volume| Work::DropStandby(Group::of_one(volume))));
+    for (group, policy) in backup::all(state) {
+        let mut volumes = group.volumes().iter();
+        let is_due = volumes.any(|v| backup::is_due(&v.backups, backup::due(state, v, &policy, wall), now, wall));
+        if is_due
+            && group
+                .check_readable(state)
+                .and(backup::check(state, group.project(), &policy.target, group.node()))
+                .is_ok()
+        {
+            work.push(Work::Backup(group, policy));
+        }
+    }
+    let targets =
+        state.backup_targets().filter(|(_, t)| backup::is_due(&t.state_backups, backup::state_due(t, wall), now, wall));
+    work.extend(targets.map(|(name, _)| Work::SaveState(name.clone())));
+    work
+}
+
+/// The names of the mirrors, and of the senders' states, that each node must keep.
+pub fn mirrors_kept(state: &State) -> BTreeMap<NodeId, BTreeSet<String>> {
+    let mut kept: BTreeMap<NodeId, BTreeSet<String>> = BTreeMap::new();
+    for (volume, mirror) in state.volumes().filter_map(|volume| Some((volume, volume.standby.mirror()?))) {
+        for node in [volume.key.node, mirror.node] {
+            kept.entry(node).or_default().insert(mirror.name.clone());
+        }
+    }
+    for group in groups(state, CopyKind::Backup) {
+        kept.entry(group.node()).or_default().insert(group.mirror_name(CopyKind::Backup.as_str()));
+    }
+    kept
+}

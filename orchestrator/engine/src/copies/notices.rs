@@ -1,0 +1,109 @@
+//! What `ctl plan` and `ctl apply` say about the copies of a manifest's volumes.
+
+use proto_model::id::ServiceName;
+use proto_model::spec::{ProjectSpec, ServiceSpec};
+use std::collections::BTreeSet;
+
+use super::backup;
+use super::group::takes_copies;
+use crate::placement::filter::check_eligible;
+use crate::state::State;
+use crate::words::span;
+
+/// Where the images of common databases keep their data.
+const DATABASE_DIRECTORIES: [&str; 10] = [
+    "/var/lib/postgresql",
+    "/var/lib/mysql",
+    "/data/db",
+    "/var/lib/clickhouse",
+    "/var/lib/cassandra",
+    "/var/lib/influxdb",
+    "/var/opt/mssql",
+    "/bitnami/postgresql",
+    "/bitnami/mariadb",
+    "/opt/couchdb/data",
+];
+const NODES_NAMED: usize = 3;
+
+pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
+    let present = state.project(&spec.name).map(|project| project.spec());
+    let mut notices = Vec::new();
+    for (key, policy) in &spec.copies {
+        let name = spec.volumes.get(key).map(|volume| volume.name_in_docker(&spec.name, key)).unwrap_or_default();
+        if let Some(owner) = state.recorded_owner(&name).filter(|owner| **owner != spec.name) {
+            notices
+                .push(format!("volume `{key}` is not copied: only the file of its project, {owner}, can ask for that"));
+        } else if let Some(policy) = &policy.backup {
+            let problems = backup_problems(state, spec, key, &policy.target);
+            notices.extend(problems.into_iter().map(|why| format!("volume `{key}` cannot be backed up yet: {why}")));
+        }
+    }
+    for (key, was) in
+        present.iter().flat_map(|present| &present.copies).filter(|(key, _)| spec.volumes.contains_key(*key))
+    {
+        let now = spec.copies.get(key).cloned().unwrap_or_default();
+        notices.extend(
+            (was.standby.is_some() && now.standby.is_none()).then(|| format!("volume `{key}` loses its standby copy")),
+        );
+        notices.extend(
+            (was.backup.is_some() && now.backup.is_none()).then(|| format!("volume `{key}` is no longer backed up")),
+        );
+    }
+    notices.extend(spec.services.iter().flat_map(|(name, service)| of_standby(state, spec, name, service)));
+    notices
+}
+
+/// For the database volumes that are new in this release and have no copy, so that each is mentioned once.
+pub fn uncopied_databases(state: &State, spec: &ProjectSpec) -> Vec<String> {
+    let mounts = spec.services.values().flat_map(|service| &service.container.mounts);
+    let of_databases =
+        mounts.filter(|m| !m.read_only && DATABASE_DIRECTORIES.iter().any(|dir| m.target.starts_with(dir)));
+    let is_new = |key: &&str| state.project(&spec.name).is_none_or(|project| !project.volumes().contains_key(*key));
+    let is_plain = |key: &&str| {
+        spec.volumes.get(*key).is_some_and(|v| !v.external && v.driver.is_none() && v.driver_opts.is_empty())
+    };
+    let has_none = |key: &&str| spec.copies.get(*key).is_none_or(|p| p.standby.is_none() && p.backup.is_none());
+    let keys = BTreeSet::from_iter(
+        of_databases.filter_map(|mount| mount.volume()).filter(is_new).filter(is_plain).filter(has_none),
+    );
+    let notice = |key| {
+        format!("volume `{key}` holds a database and has no copy; give it a `standby` or a `backup` under `x-wherry`")
+    };
+    keys.into_iter().map(notice).collect()
+}
+
+/// Every node counts on which the volume may come to be.
+fn backup_problems(state: &State, spec: &ProjectSpec, key: &str, target: &str) -> Vec<String> {
+    let target = match backup::target(state, &spec.name, target) {
+        Ok(target) => target,
+        Err(why) => return vec![why],
+    };
+    let users =
+        Vec::from_iter(spec.services.values().filter(|s| s.container.mounts.iter().any(|m| m.volume() == Some(key))));
+    let nodes =
+        state.nodes().filter(|node| node.is_up() && users.iter().all(|user| check_eligible(user, node).is_ok()));
+    nodes.filter_map(|node| backup::check_node(node, &target.location).err()).take(NODES_NAMED).collect()
+}
+
+fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec) -> Vec<String> {
+    let keys = service
+        .container
+        .mounts
+        .iter()
+        .filter_map(|mount| mount.volume())
+        .filter(|key| !service.is_shared_storage(key));
+    let (copied, others): (Vec<_>, Vec<_>) =
+        keys.partition(|key| spec.copies.get(*key).is_some_and(|p| p.standby.is_some()));
+    let Some(key) = copied.first() else { return Vec::new() };
+    let fence = service.failover.lease_ms().map(|lease_ms| {
+        format!("`on_lost: fence` lets the standby copy of `{key}` take over by itself, but also stops `{name}` whenever its agent or the servers are away for {}", span(lease_ms))
+    });
+    let partial = others.first().map(|other| {
+        format!("`{name}` also needs volume `{other}`, which has no standby copy, so it cannot fail over by itself")
+    });
+    let nodes = state.nodes().filter(|node| takes_copies(node) && check_eligible(service, node).is_ok());
+    let alone = (nodes.count() < 2).then(|| {
+        format!("the standby copy of `{key}` needs a second node that can run `{name}`, and there is none now")
+    });
+    [fence, partial, alone].into_iter().flatten().collect()
+}

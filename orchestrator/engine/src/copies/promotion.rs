@@ -1,0 +1,93 @@
+//! Whether a standby copy can take the place of a lost volume, and whether that needs an operator.
+
+use proto_model::revision::Time;
+use std::sync::Arc;
+
+use super::group::Group;
+use crate::failover::lease_end;
+use crate::model::copies::Mirror;
+use crate::model::{Brake, Reachability, Service, Volume};
+use crate::state::State;
+use crate::words::span;
+
+/// How the cause of a failed promotion begins in `Volume::standby`.
+pub const FAILED: &str = "the promotion has failed";
+const RETRY_MS: u64 = 5_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Promotion {
+    /// All volumes of the mirror.
+    pub group: Group,
+    pub mirror: Mirror,
+}
+
+pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
+    let title = volume.key.title();
+    let mirror = volume.standby.mirror().ok_or_else(|| format!("volume {title} has no standby copy"))?;
+    let members = state.volumes_in(&volume.key.project).filter(|v| v.is_live() && v.standby.mirror() == Some(mirror));
+    let group = Group::of(members.map(|v| &**v)).ok_or_else(|| format!("volume {title} has been given up"))?;
+    let host = state.node_name(mirror.node);
+    if !group.volumes().iter().any(|volume| state.is_volume_lost(volume)) {
+        return Err(format!("volume {title} is not lost; `ctl volume move {title} --to {host}` loses no data"));
+    } else if !state.is_node_up(mirror.node) {
+        return Err(format!("the standby copy of {title} is on {host}, which cannot be reached"));
+    }
+    group
+        .can_follow(state, mirror.node)
+        .map_err(|why| format!("the standby copy cannot be promoted, because {why}"))?;
+    Ok(Promotion { group, mirror: mirror.clone() })
+}
+
+/// From when on it happens by itself, or why it does not.
+pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Result<Time, String> {
+    let node = state.node(group.node()).ok_or("its node was removed")?;
+    let Reachability::Down { since, since_wall } = node.reachability else { return Err("its node is up".to_owned()) };
+    let writes = |s: &&Arc<Service>| {
+        s.spec.job.is_none() && state.needs(s).iter().any(|need| need.writes && group.contains(&need.name))
+    };
+    let writers = Vec::from_iter(group.services(state).filter(writes));
+    let tasks = writers.iter().flat_map(|service| state.tasks_of(&service.key));
+    let tasks = Vec::from_iter(tasks.filter(|task| task.node == group.node() && !task.is_complete()));
+    if let Some(task) = tasks.iter().find(|task| task.lease_ms.is_none()) {
+        return Err(format!("{} does not have `on_lost: fence`", task.service));
+    } else if tasks.is_empty() || !writers.iter().any(|service| service.is_active()) {
+        return Err("no fenced service was running on it".to_owned());
+    } else if state.is_node_expected(group.node()) {
+        return Err(format!("{} was shut down in order, and is expected back", node.info.hostname));
+    } else if node.brake == Brake::On {
+        return Err("most nodes fell silent at once".to_owned());
+    } else if state.recovery().is_some_and(|recovery| recovery.holds(group.node())) {
+        return Err("the cluster was restored".to_owned());
+    } else if let Some(what) = group.left_behind(state) {
+        return Err(format!("{what}, which has no standby copy"));
+    }
+    for volume in group.volumes() {
+        let policy =
+            state.copy_policy(volume).and_then(|policy| policy.standby).ok_or("the file has no `standby` any more")?;
+        // The fence has stopped the writes soon after the loss, so waiting does not make the copy worse.
+        let age_ms = volume.standby.last_good.as_ref().map_or(u64::MAX, |copy| copy.age_ms(since, since_wall));
+        if age_ms > policy.max_age_ms() {
+            return Err(format!(
+                "the copy was {} old at the loss, and `max_age` is {}",
+                span(age_ms),
+                span(policy.max_age_ms())
+            ));
+        }
+    }
+    Ok(tasks.iter().filter_map(|task| lease_end(state, task)).max().unwrap_or(since))
+}
+
+pub(super) fn due(state: &State, now: Time) -> impl Iterator<Item = Promotion> {
+    let is_candidate = move |volume: &&Arc<Volume>| {
+        let may_retry = volume.standby.failure.as_ref().is_none_or(|failure| now.since_ms(failure.at) >= RETRY_MS);
+        volume.standby.last_good.is_some()
+            && !state.is_node_up(volume.key.node)
+            && volume.locked_until.is_none()
+            && may_retry
+    };
+    let possible = state
+        .volumes()
+        .filter(is_candidate)
+        .filter_map(|volume| of(state, volume).ok().filter(|found| found.group.first().key == volume.key));
+    possible.filter(move |found| automatic_at(state, found).is_ok_and(|at| at <= now))
+}

@@ -1,0 +1,65 @@
+//! Which volumes a restore replaces, and on which node.
+
+use proto_model::id::{NodeId, ProjectName};
+
+use super::backup::check_node;
+use super::group::{Group, takes_copies};
+use crate::state::State;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Destination {
+    pub node: NodeId,
+    /// The current records of those volumes that have one.
+    pub replaced: Option<Group>,
+}
+
+/// `names` are names in Docker, and `location` is that of the target.
+pub fn destination(
+    state: &State,
+    project: &ProjectName,
+    names: &[String],
+    asked: Option<NodeId>,
+    location: &str,
+) -> Result<Destination, String> {
+    for name in names {
+        let owner = state.recorded_owner(name).cloned().or_else(|| state.labelled_owner(name));
+        if let Some(owner) = owner.filter(|owner| owner != project) {
+            return Err(format!("volume `{name}` belongs to project {owner}; restore it under another name with --as"));
+        } else if state.records_of(name).any(|volume| volume.external || volume.removing) {
+            return Err(format!(
+                "volume `{name}` is external or is being removed; restore it under another name with --as"
+            ));
+        }
+    }
+    let records = names.iter().flat_map(|name| state.copies(project, name));
+    let live = Vec::from_iter(records.filter(|volume| volume.is_live()).map(|volume| &**volume));
+    let replaced = Group::of(live.iter().copied());
+    if replaced.is_none() && !live.is_empty() {
+        return Err("these volumes are on several nodes now; restore them one by one, or with --as".to_owned());
+    }
+    let check = |node: NodeId| {
+        let ready = state.node(node).filter(|node| node.is_up());
+        check_node(ready.ok_or_else(|| format!("{} cannot be reached", state.node_name(node)))?, location)?;
+        let Some(group) = replaced.as_ref().filter(|group| group.node() != node) else { return Ok(()) };
+        match group.left_behind(state).filter(|_| state.is_node_up(group.node())) {
+            Some(what) => Err(format!("{what}; move both with `ctl volume move`, and then restore without --to")),
+            None => group.can_follow(state, node),
+        }
+    };
+    // The volumes of one project may come from several snapshots, and its services may need them together.
+    let rank = |node: &NodeId| {
+        let has_project =
+            state.inventory(*node).is_some_and(|i| i.found.values().any(|f| f.project == project.as_str()));
+        (
+            check(*node).is_err(),
+            !names.iter().any(|name| state.found(*node, name).is_some()),
+            !has_project,
+            state.tasks_on(*node).count(),
+        )
+    };
+    let present = replaced.as_ref().map(Group::node).filter(|node| state.is_node_up(*node));
+    let best = || state.nodes().filter(|node| takes_copies(node)).map(|node| node.info.id).min_by_key(rank);
+    let node = asked.or(present).or_else(best).ok_or("no node is ready")?;
+    check(node)?;
+    Ok(Destination { node, replaced })
+}

@@ -1,0 +1,66 @@
+//! When a standby copy is renewed, and on which node it is kept.
+
+use proto_model::id::NodeId;
+use proto_model::revision::{Time, Wall};
+
+use super::group::{Group, takes_copies};
+use crate::model::Volume;
+use crate::model::copies::CopyLog;
+use crate::state::State;
+
+/// After the first failure. Later attempts keep to the interval, because each may pause the service.
+const FIRST_RETRY_MS: u64 = 5_000;
+
+/// The node to copy to, if it is time.
+pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option<NodeId> {
+    let every_ms = group.volumes().iter().filter_map(|v| Some(state.copy_policy(v)?.standby?.every_ms)).min()?;
+    let is_due = |log: &CopyLog| match (&log.failure, &log.last_good) {
+        (Some(failure), _) if failure.in_a_row == 1 => now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS),
+        (Some(failure), _) => now.since_ms(failure.at) >= every_ms,
+        (None, copy) => copy.as_ref().is_none_or(|copy| copy.age_ms(now, wall) >= every_ms),
+    };
+    // A node that only restarts is not worth a whole new copy.
+    let away_since = group.first().standby.mirror().and_then(|mirror| state.node(mirror.node)?.down_since());
+    if !group.volumes().iter().any(|volume| is_due(&volume.standby))
+        || away_since.is_some_and(|at| now.since_ms(at) < every_ms)
+    {
+        return None;
+    }
+    group.check_readable(state).and_then(|()| choose_node(state, group)).ok()
+}
+
+/// Prefers a node that could run the services, then the one that has the copy, then the one with the least data.
+pub fn choose_node(state: &State, group: &Group) -> Result<NodeId, String> {
+    let has_copy = |volume: &Volume, node| volume.standby.mirror().is_some_and(|mirror| mirror.node == node);
+    let others = state.nodes().filter(|node| node.info.id != group.node() && takes_copies(node));
+    let mut others = Vec::from_iter(others.map(|node| node.info.id));
+    others.sort_by_cached_key(|node| {
+        let load = state.volumes().filter(|v| v.is_live() && (v.key.node == *node || has_copy(v, *node))).count();
+        (!group.volumes().iter().any(|volume| has_copy(volume, *node)), load)
+    });
+    let best = others.iter().find(|node| group.can_follow(state, **node).is_ok()).or(others.first());
+    best.copied().ok_or_else(|| "no other node is ready to take a copy".to_owned())
+}
+
+pub fn is_wanted(state: &State, volume: &Volume) -> bool {
+    state.copy_policy(volume).is_some_and(|policy| policy.standby.is_some())
+}
+
+/// While the volume is lost, its standby copy may be all that is left of it.
+pub(crate) fn is_unwanted(state: &State, volume: &Volume) -> bool {
+    *volume.standby != CopyLog::default()
+        && !is_wanted(state, volume)
+        && !state.is_volume_lost(volume)
+        && !volume.removing
+}
+
+/// The refusal for giving a volume up while its standby copy could take over.
+pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> {
+    let mirror = volume.standby.mirror().filter(|mirror| is_wanted(state, volume) && state.is_node_up(mirror.node))?;
+    let (title, host) = (volume.key.title(), state.node_name(mirror.node));
+    let command =
+        if state.is_volume_lost(volume) { format!("promote {title}") } else { format!("move {title} --to {host}") };
+    Some(format!(
+        "has a standby copy on {host}; run `ctl volume {command}`, or apply the file without `standby` to give that copy up too"
+    ))
+}

@@ -1,0 +1,146 @@
+//! The state of a volume's standby copy and backups, for `ctl volume list`, `ctl why`, alerts and metrics.
+
+use proto_model::id::NodeId;
+use proto_model::revision::Wall;
+use proto_schedule::utc;
+
+use super::Explanation;
+use crate::copies::{Group, backup, promotion, standby};
+use crate::model::copies::{BackupTarget, CopyKind, CopyLog, CopyPlace, GoodCopy};
+use crate::model::{Service, Volume};
+use crate::state::State;
+use crate::words::{ago, span};
+
+/// How long a backup, or the first standby copy, may take before that is a problem.
+const PATIENCE_MS: u64 = 3_600_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyStatus {
+    /// The name of the node or target.
+    pub place: String,
+    pub last_good: Option<GoodCopy>,
+    pub problem: Option<String>,
+    /// A standby copy that could be promoted now, and is not too old for that.
+    pub is_recent: bool,
+}
+
+impl CopyStatus {
+    pub(super) fn age(&self, wall: Wall) -> String {
+        match &self.last_good {
+            Some(copy) => format!("the last good copy was taken {}", ago(copy.taken_at, wall)),
+            None => "there is no copy yet".to_owned(),
+        }
+    }
+}
+
+/// `None` if the manifest does not ask for this kind of copy.
+pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Option<CopyStatus> {
+    let (policy, group) = (state.copy_policy(volume)?, Group::of_one(volume));
+    if kind == CopyKind::Standby {
+        return Some(of_standby(state, volume, policy.standby?.max_age_ms(), wall));
+    }
+    let policy = policy.backup.as_ref()?;
+    let place = match volume.backups.last_good.as_ref().map(|copy| &copy.place) {
+        Some(CopyPlace::Target(name)) => name.clone(),
+        _ => policy.target.clone(),
+    };
+    let due = backup::due(state, volume, policy, wall);
+    let is_due = due.is_some_and(|due| due <= wall) && !volume.is_new;
+    let problem = (backup::check(state, &volume.key.project, &policy.target, volume.key.node).err())
+        .or_else(|| group.check_readable(state).err().filter(|_| is_due))
+        .or_else(|| backup_problem(&volume.backups, due, wall));
+    Some(CopyStatus { place, last_good: volume.backups.last_good.clone(), problem, is_recent: false })
+}
+
+fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> CopyStatus {
+    let (log, group) = (&volume.standby, Group::of_one(volume));
+    let node = log.mirror().and_then(|mirror| state.node(mirror.node));
+    let last_good = node.and(log.last_good.clone());
+    let unusable = match node {
+        _ if volume.locked_until.is_some() || volume.is_new => None,
+        _ if let Err(why) = group.check_readable(state) => Some(why),
+        Some(node) if !node.is_up() => Some(format!("{}, which has the copy, cannot be reached", node.info.hostname)),
+        Some(node) => {
+            group.can_follow(state, node.info.id).err().map(|why| format!("a promotion would not help: {why}"))
+        }
+        None => standby::choose_node(state, &group).err(),
+    };
+    let late = match &last_good {
+        Some(copy) => (copy.age_ms(state.clock(), wall) > max_age_ms)
+            .then(|| format!("the copy is older than {}", span(max_age_ms))),
+        None => (wall.0.saturating_sub(backup::wanted_since(state, volume, CopyKind::Standby).0) > PATIENCE_MS)
+            .then(|| "the first copy is not finished".to_owned()),
+    };
+    let is_recent = last_good.is_some() && unusable.is_none() && late.is_none();
+    let problem = unusable.or(log.failure.as_ref().map(|failure| failure.cause.clone())).or(late);
+    CopyStatus { place: node.map(|node| node.info.hostname.clone()).unwrap_or_default(), last_good, problem, is_recent }
+}
+
+/// The same for the cluster's state in a target.
+pub fn of_state(name: &str, target: &BackupTarget, wall: Wall) -> Option<CopyStatus> {
+    let log = target.state_schedule.as_ref().map(|_| &target.state_backups)?;
+    let problem = backup_problem(log, backup::state_due(target, wall), wall);
+    Some(CopyStatus { place: name.to_owned(), last_good: log.last_good.clone(), problem, is_recent: false })
+}
+
+fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String> {
+    let late = due.filter(|due| wall.0.saturating_sub(due.0) > PATIENCE_MS);
+    let failure = log.failure.as_ref().map(|failure| failure.cause.clone());
+    failure.or(late.map(|due| format!("the backup of {} is not finished", utc(due.0))))
+}
+
+/// The commands that bring the volumes of a lost node back elsewhere.
+pub(super) fn ways_off(state: &State, node: NodeId) -> String {
+    const COMMANDS: [&str; 3] =
+        ["`ctl volume promote`", "`ctl backup restore`", "`ctl volume restore` from your backups"];
+    let best =
+        |volume: &Volume| [&volume.standby, &volume.backups].iter().take_while(|log| log.last_good.is_none()).count();
+    let volumes = state.volumes().filter(|volume| volume.key.node == node && volume.is_live());
+    let needed = std::collections::BTreeSet::from_iter(volumes.map(|volume| best(volume)));
+    Vec::from_iter(needed.into_iter().map(|at| COMMANDS[at])).join(" and ")
+}
+
+/// How to go on from a copy of a volume that is lost.
+pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<String> {
+    let title = Some(volume.key.title()).filter(|_| volume.is_live() && state.is_volume_lost(volume))?;
+    let taken = |log: &CopyLog| log.last_good.as_ref().map(|copy| ago(copy.taken_at, wall));
+    let restore = taken(&volume.backups)
+        .map(|when| format!("`ctl backup restore {title}` continues from the backup that was taken {when}"));
+    let Some(when) = taken(&volume.standby) else { return restore };
+    let found = match promotion::of(state, volume) {
+        Ok(found) => found,
+        Err(why) => return Some(Vec::from_iter([why].into_iter().chain(restore)).join("; ")),
+    };
+    let copy = format!("the standby copy on {}, which was taken {when}", state.node_name(found.mirror.node));
+    Some(match (promotion::automatic_at(state, &found), &volume.standby.failure) {
+        (Ok(_), Some(failure)) if failure.cause.starts_with(promotion::FAILED) => {
+            format!("{}; the cluster keeps trying", failure.cause)
+        }
+        (Ok(_), _) => format!("once its lease has expired, it continues on {copy}"),
+        (Err(why), _) => {
+            format!("`ctl volume promote {title}` continues on {copy}; that is not automatic, because {why}")
+        }
+    })
+}
+
+/// Completes the explanation of a service by the copies of its volumes.
+pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, wall: Wall) {
+    let own = state.volumes_in(&service.key.project).filter(|volume| service.mounts(&volume.docker_name));
+    for volume in own.filter(|_| service.is_active() && !state.is_paused()) {
+        if let Some(way_out) = way_out(state, volume, wall) {
+            told.next =
+                format!("it waits for volume `{}` on {}; {way_out}", volume.key.name, state.node_name(volume.key.node));
+            continue;
+        }
+        for kind in [CopyKind::Standby, CopyKind::Backup] {
+            let Some(status) = status(state, volume, kind, wall) else { continue };
+            let problem = status.problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
+            told.detail.push(format!(
+                "{} of volume `{}`: {}{problem}",
+                kind.as_str(),
+                volume.key.name,
+                status.age(wall)
+            ));
+        }
+    }
+}

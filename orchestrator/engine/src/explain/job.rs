@@ -1,0 +1,106 @@
+//! The answer of `ctl why` for a job or one of its runs, and what is wrong with a job.
+
+use proto_model::id::ServiceKey;
+use proto_model::revision::Wall;
+use proto_model::states::{AlertKind, RunState};
+use proto_schedule::utc;
+
+use super::Explanation;
+use crate::jobs::runs::{self, NODE_AWAITED_MS, START_WITHIN_MS, nodes_of_runs, sibling};
+use crate::jobs::timetable;
+use crate::model::Service;
+use crate::model::job::JobRun;
+use crate::state::State;
+use crate::words::{ago, span};
+
+const RUNS_LISTED: usize = 10;
+
+/// What a run waits for, or why it has not succeeded.
+pub fn reason(state: &State, job: &Service, run: &JobRun) -> String {
+    if run.state.is_active() { runs::waits_for(state, job, run, state.clock()) } else { run.cause.clone() }
+}
+
+/// The run that needs a person, if any. A failure counts until a later run has succeeded, unless a retry is under way.
+pub(super) fn trouble<'a>(state: &'a State, job: &Service) -> Option<(AlertKind, &'a JobRun)> {
+    let (all, nodes) = (&state.job(&job.key).filter(|_| job.is_active())?.runs, nodes_of_runs(state, job));
+    let is_open = |(at, run): &(usize, &JobRun)| {
+        let mut later = all[at + 1..].iter().filter(|later| later.competes_with(&run.order));
+        let settles = |later: &JobRun| {
+            later.state == RunState::Succeeded
+                || later.order.retry > run.order.retry && later.order.scheduled == run.order.scheduled
+        };
+        (run.order.only_on.is_none() || nodes.contains(&run.order.only_on)) && !later.any(settles)
+    };
+    let newest = |kind, is_it: fn(&JobRun) -> bool| {
+        all.iter().enumerate().filter(|(_, run)| is_it(run)).rfind(is_open).map(|(_, run)| (kind, run))
+    };
+    newest(AlertKind::JobOverdue, |run| run.is_overdue && matches!(run.state, RunState::Waiting | RunState::Starting))
+        .or_else(|| newest(AlertKind::JobFailed, JobRun::has_failed))
+        .or_else(|| newest(AlertKind::JobSkipped, JobRun::is_omitted))
+}
+
+/// `None` unless the key is that of a run, or of a job that is not stopped.
+pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explanation> {
+    if let Some((job, run)) = state.job_run(key).filter(|_| state.service(key).is_none_or(|s| s.is_one_off())) {
+        let job = state.service(job)?;
+        let cause = match (reason(state, job, run), run.order.scheduled) {
+            (reason, _) if !reason.is_empty() => reason,
+            (_, Some(time)) => format!("it was scheduled for {}", utc(time.0)),
+            (_, None) => "it was started by hand, or for a job that depends on it".to_owned(),
+        };
+        let now = format!("{key} {}", status(state, run, wall));
+        return Some(Explanation { now, cause, next: advice(state, job, run), detail: Vec::new() });
+    }
+    let (job, record) = (state.service(key).filter(|job| job.is_active())?, state.job(key)?);
+    let line = |run: &JobRun| match reason(state, job, run).as_str() {
+        "" => format!("{} {}", run.name, status(state, run, wall)),
+        reason => format!("{} {}: {reason}", run.name, status(state, run, wall)),
+    };
+    let coming = match timetable::next(job, record) {
+        Some(time) => format!("its next time is {}", utc(time.0)),
+        None => format!("`ctl run {key}` starts a run"),
+    };
+    let notable = trouble(state, job).map(|(_, run)| run).or(record.active().next());
+    Some(Explanation {
+        now: format!(
+            "{key} is a job, and {}",
+            if record.active().next().is_some() { "has an active run" } else { "is idle" }
+        ),
+        cause: notable.or(record.runs.last()).map_or_else(|| "it has not run yet".to_owned(), line),
+        next: notable.map_or_else(|| coming.clone(), |run| format!("{}; {coming}", advice(state, job, run))),
+        detail: record.runs.iter().rev().take(RUNS_LISTED).filter(|_| record.runs.len() > 1).map(line).collect(),
+    })
+}
+
+fn status(state: &State, run: &JobRun, wall: Wall) -> String {
+    let on = run.node.map(|node| format!(" on {}", state.node_name(node))).unwrap_or_default();
+    let when = ago(run.finished_at.unwrap_or(run.created_at), wall);
+    match run.state {
+        active if active.is_active() => format!("is {active}{on}"),
+        RunState::Succeeded | RunState::Failed => format!("{}{on} {when}", run.state),
+        RunState::TimedOut => format!("timed out{on} {when}"),
+        other => format!("was {other}{on} {when}"),
+    }
+}
+
+fn advice(state: &State, job: &Service, run: &JobRun) -> String {
+    let key = sibling(&job.key, &run.name);
+    let is_away = runs::task(state, &job.key, run).is_some_and(|task| !state.is_node_up(task.node));
+    match run.state {
+        active if active.is_active() && is_away => {
+            format!(
+                "it counts as lost after {} without its node; `ctl delete service {key}` gives it up now",
+                span(NODE_AWAITED_MS)
+            )
+        }
+        RunState::Waiting => format!("it starts as soon as it can; `ctl delete service {key}` cancels it"),
+        RunState::Starting => format!("it fails unless it starts within {}", span(START_WITHIN_MS)),
+        RunState::Running => format!("`ctl logs {key}` shows its output, and `ctl delete service {key}` cancels it"),
+        RunState::Skipped => {
+            "if runs hang, set `x-wherry.timeout`; to let one wait, write `concurrency: queue`".to_owned()
+        }
+        RunState::Lost => "it is not repeated; check what it has done before you run it again".to_owned(),
+        _ if run.started_at.is_some() => format!("`ctl logs {key}` shows its output"),
+        _ => "it never ran, and has no output".to_owned(),
+    }
+}

@@ -1,0 +1,162 @@
+//! What the cluster remembers of standby copies and backups: when, where and how large, and never the data.
+
+use proto_model::id::{BlobDigest, NodeId, ProjectName};
+use proto_model::revision::{Revision, Time, Uid, Wall};
+use proto_model::spec::{Cron, Retention};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The outcomes of one kind of copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CopyLog {
+    pub last_good: Option<GoodCopy>,
+    /// Set while the latest attempt has failed.
+    pub failure: Option<CopyFailure>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GoodCopy {
+    pub place: CopyPlace,
+    /// The moment whose data it has, on both clocks.
+    pub taken: Time,
+    pub taken_at: Wall,
+    pub bytes: u64,
+    pub pause_ms: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum CopyPlace {
+    Mirror(Mirror),
+    /// The name of a backup target.
+    Target(String),
+}
+
+/// A directory of an agent with a copy of some volumes, all from one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Mirror {
+    pub node: NodeId,
+    pub name: String,
+    /// The revision at which the copy was begun.
+    pub generation: Revision,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CopyFailure {
+    pub cause: String,
+    pub at: Time,
+    pub in_a_row: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyKind {
+    Standby,
+    Backup,
+}
+
+/// A restic repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupTarget {
+    /// Without a password, for display.
+    pub location: String,
+    /// A sealed blob with the whole location, the password and the keys.
+    pub repository: BlobDigest,
+    /// The projects that may use it. Empty means all.
+    pub projects: BTreeSet<ProjectName>,
+    /// When the cluster's state is saved there.
+    pub state_schedule: Option<Cron>,
+    pub state_keep: Retention,
+    pub state_backups: CopyLog,
+    pub created_at: Wall,
+}
+
+/// Records of one project on one node. Their keys may change meanwhile, so they are named as in Docker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeSet {
+    pub project: ProjectName,
+    pub node: NodeId,
+    pub volumes: Vec<(String, Uid)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum CopyChange {
+    PutTarget {
+        name: String,
+        target: Box<BackupTarget>,
+        replace: bool,
+    },
+    RemoveTarget {
+        name: String,
+    },
+    /// From the leader, as are the following. `warnings` become events.
+    Copied {
+        set: VolumeSet,
+        kind: CopyKind,
+        outcome: Result<GoodCopy, String>,
+        warnings: Vec<String>,
+    },
+    StateSaved {
+        target: String,
+        outcome: Result<GoodCopy, String>,
+        warnings: Vec<String>,
+    },
+    /// The standby copy is no longer wanted.
+    DropStandby {
+        set: VolumeSet,
+    },
+    /// Stops the volumes' tasks. With `prolong`, it is refused unless they have been locked all along.
+    Lock {
+        set: VolumeSet,
+        prolong: bool,
+    },
+    Unlock {
+        set: VolumeSet,
+    },
+    /// The mirror has been installed on its node, and tasks use it from now on.
+    Switch {
+        set: VolumeSet,
+        to: Mirror,
+        cause: SwitchCause,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SwitchCause {
+    Move,
+    Promotion,
+    Restore,
+}
+
+impl CopyLog {
+    pub fn mirror(&self) -> Option<&Mirror> {
+        match &self.last_good.as_ref()?.place {
+            CopyPlace::Mirror(mirror) => Some(mirror),
+            CopyPlace::Target(_) => None,
+        }
+    }
+}
+
+impl GoodCopy {
+    /// Cluster time stands still without a leader, and wall time may be set back, so the larger age counts.
+    pub fn age_ms(&self, now: Time, wall: Wall) -> u64 {
+        now.since_ms(self.taken).max(wall.0.saturating_sub(self.taken_at.0))
+    }
+}
+
+impl CopyKind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            CopyKind::Standby => "standby",
+            CopyKind::Backup => "backup",
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Queries on jobs, backup targets and the copies of volumes.
+
+use proto_model::id::ServiceKey;
+use proto_model::spec::CopyPolicy;
+use std::sync::Arc;
+
+use super::State;
+use crate::model::Volume;
+use crate::model::copies::{BackupTarget, VolumeSet};
+use crate::model::job::{JobRecord, JobRun};
+
+impl State {
+    pub fn jobs(&self) -> impl Iterator<Item = (&ServiceKey, &Arc<JobRecord>)> {
+        self.jobs.iter()
+    }
+
+    pub fn job(&self, key: &ServiceKey) -> Option<&Arc<JobRecord>> {
+        self.jobs.get(key)
+    }
+
+    /// The run of this name, with the key of its job.
+    pub fn job_run(&self, run: &ServiceKey) -> Option<(&ServiceKey, &JobRun)> {
+        let mut own = self.jobs().filter(|(job, _)| job.project == run.project);
+        own.find_map(|(job, record)| Some((job, record.runs.iter().find(|known| known.name == run.service)?)))
+    }
+
+    pub fn backup_targets(&self) -> impl Iterator<Item = (&String, &Arc<BackupTarget>)> {
+        self.backup_targets.iter()
+    }
+
+    pub fn backup_target(&self, name: &str) -> Option<&Arc<BackupTarget>> {
+        self.backup_targets.get(name)
+    }
+
+    /// What the manifest of the volume's own project asks for. A project cannot have another's volume copied.
+    pub fn copy_policy(&self, volume: &Volume) -> Option<&CopyPolicy> {
+        let project = self.project(&volume.key.project).filter(|project| project.deletion.is_none())?;
+        project.spec().copies.get(&volume.key.name).filter(|_| volume.is_live() && !volume.external)
+    }
+
+    /// `None` unless all of them are still there.
+    pub fn volumes_of_set(&self, set: &VolumeSet) -> Option<Vec<&Arc<Volume>>> {
+        let record = |(name, uid): &(String, _)| {
+            let volume = self.record_on(&set.project, name, set.node)?;
+            (volume.uid == *uid && volume.key.project == set.project && !volume.removing).then_some(volume)
+        };
+        set.volumes.iter().map(record).collect()
+    }
+
+    /// Whether the volume's data cannot be reached where it was.
+    pub fn is_volume_lost(&self, volume: &Volume) -> bool {
+        !self.is_node_up(volume.key.node) || self.is_missing(volume)
+    }
+
+    /// Whether no task on a node that is up can still write to the volume.
+    pub fn is_volume_at_rest(&self, volume: &Volume) -> bool {
+        !self.is_node_up(volume.key.node) || self.tasks_using(volume).all(|task| task.is_complete())
+    }
+}

@@ -1,0 +1,111 @@
+//! Jobs, standby copies and backups, known since version 11, under the names of their fixtures.
+
+use std::sync::Arc;
+
+use orchestrator_engine::copies::Group;
+use orchestrator_engine::model::copies::{
+    BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause,
+};
+use orchestrator_engine::model::job::JobStep;
+use orchestrator_engine::{Command, Leases, Outcome, Stamped, State, apply, reconcile};
+use proto::revision::{Revision, Time, Wall};
+use proto::spec::{
+    BackupHook, BackupPolicy, Concurrency, ContainerSpec, CopyPolicy, Cron, JobSchedule, JobSpec, Mount, MountSource,
+    ProjectSpec, Retention, ServiceSpec, StandbyPolicy,
+};
+
+use super::sample::{digest, every_command, node};
+
+const NOW: Time = Time(1_000);
+
+fn accept(state: &mut State, command: &Command) {
+    let outcome =
+        apply(state, &Stamped { at: NOW, wall: Wall(2_000), request: None, by: None, command: command.clone() });
+    assert!(!matches!(outcome, Outcome::Rejected(_)), "{command:?}: {outcome:?}");
+}
+
+/// The commands, and the State after them.
+pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
+    let (mut state, put) =
+        (State::empty(), Command::PutProject { spec: Box::new(spec()), expected_release: None, prune: false });
+    for command in [
+        every_command().remove(0).1,
+        Command::RaiseVersion { to: 11 },
+        Command::RegisterNode { info: node() },
+        put.clone(),
+    ] {
+        accept(&mut state, &command);
+    }
+    let plan = reconcile(&state, &Leases::new_term(&state, NOW), NOW);
+    accept(&mut state, &Command::ApplyPlan { plan });
+    let (job, _) = state.jobs().next().expect("it has a job");
+    let fire = JobStep::Fire { after: Wall(2_000), due: Wall(120_000), missed: 1, start: Some(Concurrency::Queue) };
+    let steps = [fire, JobStep::Rewind, JobStep::Advance].map(|step| (job.clone(), step)).into();
+    let mut all = vec![("put-project-schedules-11", put), ("step-jobs-11", Command::StepJobs { steps })];
+    all.extend(copies(&state).map(|(name, change)| (name, Command::ChangeCopies { change: Box::new(change) })));
+    all.iter().for_each(|(_, command)| accept(&mut state, command));
+    let change = Box::new(CopyChange::RemoveTarget { name: "far".to_owned() });
+    all.push(("remove-target-11", Command::ChangeCopies { change }));
+    (all, state)
+}
+
+fn copies(state: &State) -> [(&'static str, CopyChange); 8] {
+    let set = || Group::of_one(state.volumes().next().expect("its task has a volume")).set();
+    let (far, warnings) = (|| "far".to_owned(), || vec!["slow".to_owned()]);
+    let mirror = Mirror { node: node().id, name: "standby-1".to_owned(), generation: Revision(5) };
+    let good = |place| Ok(GoodCopy { place, taken: NOW, taken_at: Wall(1_900), bytes: 4_096, pause_ms: 12 });
+    let target = Box::new(BackupTarget {
+        location: "s3:far.test/b".to_owned(),
+        repository: digest(9),
+        projects: [spec().name].into(),
+        state_schedule: Some(cron()),
+        state_keep: Retention::default(),
+        state_backups: Default::default(),
+        created_at: Wall(0),
+    });
+    let copied = |kind, outcome| CopyChange::Copied { set: set(), kind, outcome, warnings: warnings() };
+    [
+        ("put-target-11", CopyChange::PutTarget { name: far(), target, replace: true }),
+        ("lock-volumes-11", CopyChange::Lock { set: set(), prolong: false }),
+        ("switch-volumes-11", CopyChange::Switch { set: set(), to: mirror.clone(), cause: SwitchCause::Restore }),
+        ("unlock-volumes-11", CopyChange::Unlock { set: set() }),
+        ("drop-standby-11", CopyChange::DropStandby { set: set() }),
+        ("standby-copied-11", copied(CopyKind::Standby, good(CopyPlace::Mirror(mirror)))),
+        ("backup-failed-11", copied(CopyKind::Backup, Err("no space".to_owned()))),
+        (
+            "state-saved-11",
+            CopyChange::StateSaved { target: far(), outcome: good(CopyPlace::Target(far())), warnings: warnings() },
+        ),
+    ]
+}
+
+fn cron() -> Cron {
+    Cron { expression: "* * * * *".to_owned(), timezone: "Europe/Paris".to_owned() }
+}
+
+fn spec() -> ProjectSpec {
+    let name = |name: &str| name.parse().expect("a name");
+    let source = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };
+    let mounts = vec![Mount { source, target: "/data".to_owned(), read_only: false, selinux: None }];
+    let db = ServiceSpec {
+        container: Arc::new(ContainerSpec { image: "db:1".to_owned(), mounts, ..Default::default() }),
+        ..Default::default()
+    };
+    let schedules = vec![JobSchedule { cron: cron(), concurrency: Concurrency::Queue, skips_missed: false }];
+    let job = Some(JobSpec { schedules, timeout_ms: Some(9_000), retries: 1, ..Default::default() });
+    let before =
+        vec![BackupHook { service: name("db"), command: vec!["dump".to_owned()], user: None, timeout_ms: None }];
+    let policy = CopyPolicy {
+        standby: Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None }),
+        backup: Some(BackupPolicy { schedule: cron(), target: "far".to_owned(), before, ..Default::default() }),
+        max_pause_ms: Some(500),
+    };
+    ProjectSpec {
+        name: "bank".parse().expect("a name"),
+        services: [(name("report"), ServiceSpec { replicas: 0, job, ..db.clone() }), (name("db"), db)].into(),
+        volumes: [("data".to_owned(), Default::default())].into(),
+        networks: Default::default(),
+        directories: Default::default(),
+        copies: [("data".to_owned(), policy)].into(),
+    }
+}

@@ -1,0 +1,172 @@
+//! `ListBackups`, `RunBackup`, `RestoreBackup` and `VerifyBackups`.
+
+use futures_util::future::join_all;
+use proto::convert::parsed;
+use proto::id::ProjectName;
+use proto::syntax::is_docker_name;
+use proto::v1;
+use std::time::Duration;
+use tonic::Status;
+
+use super::Progressing;
+use crate::access::CallContext;
+use crate::api::changes::invalid;
+use crate::api::nodes::named;
+use crate::api::refusal::wrong_field;
+use crate::api::{Answer, Api};
+use crate::copies::{Restore, volume_labels};
+use crate::engine::State;
+use crate::engine::copies::{Group, backup};
+
+/// The server ends every unary call after 30 s.
+const LIST_WITHIN: Duration = Duration::from_secs(25);
+/// The newest ones, so that the answer fits a message.
+const LISTED_MAX: usize = 10_000;
+const VOLUME_NAME_MAX_BYTES: usize = 200;
+
+/// The targets that the caller may know of, or the one that it names.
+fn targets(state: &State, call: &CallContext, asked: &str) -> Result<Vec<String>, Status> {
+    let is_open = |name: &&String| call.caller().project().is_none_or(|own| backup::target(state, own, name).is_ok());
+    let names = state.backup_targets().map(|(name, _)| name).filter(|name| asked.is_empty() || *name == asked);
+    match Vec::from_iter(names.filter(is_open).cloned()) {
+        names if !names.is_empty() => Ok(names),
+        _ if asked.is_empty() => {
+            Err(Status::failed_precondition("there is no backup target; `ctl backup target add` defines one"))
+        }
+        _ => Err(Status::not_found(format!(
+            "there is no backup target `{asked:.80}`; `ctl backup target list` shows them"
+        ))),
+    }
+}
+
+pub(super) async fn list(
+    api: &Api,
+    call: &CallContext,
+    request: v1::ListBackupsRequest,
+) -> Result<v1::ListBackupsResponse, Status> {
+    let names = targets(&*api.state_for_copies().await?, call, &request.target)?;
+    let answers = join_all(names.iter().map(|name| tokio::time::timeout(LIST_WITHIN, api.copier.list(name)))).await;
+    let mut response = v1::ListBackupsResponse::default();
+    for (name, answer) in names.iter().zip(answers) {
+        match answer.unwrap_or_else(|_| Err(Status::aborted("its storage did not answer in time"))) {
+            Ok(backups) => response.backups.extend(backups),
+            Err(status) => response.problems.push(format!("the target {name} cannot be read: {}", status.message())),
+        }
+    }
+    response.backups.retain(|backup| request.project.is_empty() || backup.project == request.project);
+    response.backups.sort_by_key(|backup| backup.at_unix_ms);
+    response.backups.drain(..response.backups.len().saturating_sub(LISTED_MAX));
+    Ok(response)
+}
+
+pub(super) async fn verify(api: &Api, call: &CallContext, request: v1::VerifyBackupsRequest) -> Answer<Progressing> {
+    let names = targets(&*api.state_for_copies().await?, call, &request.target)?;
+    api.audit_copy(call, "", format!("backup-target/{}", names.join(",")), String::new()).await?;
+    api.with_progress(async move |api, progress| {
+        for name in &names {
+            progress.say(format!("checking {name}"));
+            progress.cancellable(api.copier.verify(name, !request.quick)).await?;
+        }
+        Ok(format!(
+            "restic found no errors in the {} of {}",
+            if request.quick { "structure" } else { "data" },
+            names.join(", ")
+        ))
+    })
+}
+
+pub(super) async fn run(api: &Api, call: &CallContext, request: v1::RunBackupRequest) -> Answer<Progressing> {
+    let (state, v1::RunBackupRequest { project, volume }) = (api.state_for_copies().await?, request);
+    let is_meant = |group: &Group| {
+        (project.is_empty() || group.project().as_str() == project)
+            && (volume.is_empty() || group.contains(&state.data_called(group.project(), &volume)))
+    };
+    let groups = Vec::from_iter(backup::all(&state).into_iter().filter(|(group, _)| is_meant(group)));
+    let saves_state = project.is_empty() && volume.is_empty() && call.caller().is_admin();
+    let targets = state.backup_targets().filter(|(_, target)| saves_state && target.state_schedule.is_some());
+    let targets = Vec::from_iter(targets.map(|(name, _)| name.clone()));
+    if groups.is_empty() && targets.is_empty() {
+        return Err(Status::failed_precondition(
+            "no such volume has a backup; write `x-wherry: {backup: {schedule: ..., to: TARGET}}` under it, and apply",
+        ));
+    }
+    api.audit_copy(call, &project, format!("volume/{}", if volume.is_empty() { "*" } else { &volume }), String::new())
+        .await?;
+    api.with_progress(async move |api, progress| {
+        let mut outcomes = Vec::new();
+        for (group, policy) in groups {
+            let what = format!("{} to {}", group.title(), policy.target);
+            progress.say(format!("saving {what}"));
+            outcomes.push((what, progress.cancellable(api.copier.back_up_now(&group, policy)).await));
+        }
+        for target in targets {
+            let what = format!("the cluster's state to {target}");
+            progress.say(format!("saving {what}"));
+            outcomes.push((what, progress.cancellable(api.copier.save_state(&target)).await));
+        }
+        outcomes
+            .iter()
+            .flat_map(|(_, outcome)| outcome)
+            .flat_map(|(_, warnings)| warnings)
+            .for_each(|warning| progress.warn(warning.clone()));
+        let sentences = outcomes.iter().map(|(what, outcome)| match outcome {
+            Ok(_) => format!("saved {what}"),
+            Err(status) => format!("could not save {what}: {}", status.message()),
+        });
+        let text = Vec::from_iter(sentences).join("; ");
+        if outcomes.iter().all(|(_, outcome)| outcome.is_ok()) {
+            Ok(text)
+        } else {
+            Err(Status::failed_precondition(text))
+        }
+    })
+}
+
+pub(super) async fn restore(api: &Api, call: &CallContext, request: v1::RestoreBackupRequest) -> Answer<Progressing> {
+    let (field, name) =
+        if request.as_project.is_empty() { ("project", &request.project) } else { ("as_project", &request.as_project) };
+    let (project, state): (ProjectName, _) = (parsed(field, name).map_err(invalid)?, api.state_for_copies().await?);
+    let to = Some(&request.to_node).filter(|name| !name.is_empty()).map(|name| named(&state, name)).transpose()?;
+    let detail = format!("of project {} in {}", request.project, request.target);
+    api.audit_copy(call, project.as_str(), format!("backup/{:.8}", request.snapshot), detail).await?;
+    api.with_progress(async move |api, progress| {
+        let mut listed = progress.cancellable(api.copier.list(&request.target)).await?.into_iter();
+        let snapshot = listed.find(|snapshot| snapshot.id == request.snapshot && snapshot.project == request.project);
+        let snapshot = snapshot
+            .ok_or_else(|| Status::not_found("the project has no such snapshot; `ctl backup list` shows them"))?;
+        let volumes = target_volumes(&api.present(), &project, &snapshot, &request)?;
+        let names = Vec::from_iter(volumes.iter().map(|volume| format!("`{}`", volume.docker_name))).join(", ");
+        let node = Box::pin(api.copier.restore(Restore { snapshot, project, volumes, to }, &progress)).await?;
+        Ok(format!("restored {names} on {} from snapshot {:.8}", api.present().node_name(node), request.snapshot))
+    })
+}
+
+/// A key means the volume that the project has for it now, or else the one that it had in the snapshot.
+fn target_volumes(
+    state: &State,
+    project: &ProjectName,
+    snapshot: &v1::BackupSnapshot,
+    request: &v1::RestoreBackupRequest,
+) -> Result<Vec<v1::TargetVolume>, Status> {
+    let chosen = Vec::from_iter(
+        snapshot.volumes.iter().filter(|(key, _)| request.volumes.is_empty() || request.volumes.contains(key)),
+    );
+    if chosen.is_empty() || request.volumes.iter().any(|key| !snapshot.volumes.contains_key(key)) {
+        return Err(wrong_field("volumes", "are not all in that snapshot", "see `ctl backup list`"));
+    } else if !request.as_volume.is_empty() && chosen.len() > 1 {
+        return Err(wrong_field("as_volume", "is for one volume", "name that volume"));
+    }
+    let target = |(saved_key, from): (&String, &String)| {
+        let key = if request.as_volume.is_empty() { saved_key } else { &request.as_volume };
+        let docker_name = match state.project(project).and_then(|present| present.volumes().get(key)) {
+            Some(declared) => declared.name_in_docker(project, key),
+            None if key == saved_key && project.as_str() == snapshot.project => from.clone(),
+            None => format!("{project}_{key}"),
+        };
+        if !is_docker_name(&docker_name) || docker_name.len() > VOLUME_NAME_MAX_BYTES {
+            return Err(wrong_field("as_volume", "may have only letters, digits, `.`, `_` and `-`", ""));
+        }
+        Ok(v1::TargetVolume { from: from.clone(), docker_name, labels: volume_labels(state, project, key) })
+    };
+    chosen.into_iter().map(target).collect()
+}

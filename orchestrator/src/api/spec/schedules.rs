@@ -1,0 +1,63 @@
+//! Checks a project's jobs and the copies of its volumes, for programs that do not come through the Compose loader.
+
+use proto::spec::{
+    BACKUP_HOOKS_MAX, CopyPolicy, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, MAX_PAUSE_MS, ProjectSpec,
+    STANDBY_EVERY_MS, ServiceMode, ServiceSpec, copy_problems,
+};
+use proto::v1;
+use proto_schedule::Schedule;
+
+use crate::errors;
+
+pub(super) fn check(spec: &ProjectSpec) -> Vec<v1::FieldProblem> {
+    let jobs = spec
+        .services
+        .iter()
+        .filter_map(|(name, s)| Some((format!("project.services.{name}.job"), of_service(spec, s)?)));
+    let copies =
+        spec.copies.iter().filter_map(|(key, policy)| Some((format!("project.copies.{key:.80}"), of_copies(policy)?)));
+    let own = jobs.chain(copies).map(|(path, message)| errors::problem(&path, &message, ""));
+    let shared = copy_problems(spec).into_iter();
+    own.chain(
+        shared.map(|p| v1::FieldProblem { field: p.field, ..errors::problem("project.copies", &p.message, &p.hint) }),
+    )
+    .collect()
+}
+
+fn of_cron(cron: &Cron) -> Option<String> {
+    Schedule::parse(&cron.expression, &cron.timezone).err().map(|error| error.to_string())
+}
+
+fn of_service(spec: &ProjectSpec, service: &ServiceSpec) -> Option<String> {
+    let Some(job) = &service.job else {
+        let job = service.depends_on.keys().find(|name| spec.services.get(*name).is_some_and(|s| s.job.is_some()))?;
+        return Some(format!("is missing: only a job can depend on the job `{job}`"));
+    };
+    if service.replicas > 0
+        || service.mode == ServiceMode::Global
+        || !service.ports.is_empty()
+        || !service.routes.is_empty()
+    {
+        Some("is only for a replicated service with 0 replicas, no published ports and no routes".to_owned())
+    } else if job.schedules.len() > JOB_SCHEDULES_MAX || job.retries > JOB_RETRIES_MAX || job.timeout_ms == Some(0) {
+        Some(format!("can have {JOB_SCHEDULES_MAX} schedules and {JOB_RETRIES_MAX} retries, and no timeout of 0"))
+    } else {
+        job.schedules.iter().find_map(|schedule| of_cron(&schedule.cron))
+    }
+}
+
+fn of_copies(policy: &CopyPolicy) -> Option<String> {
+    if policy.max_pause_ms.is_some_and(|ms| !MAX_PAUSE_MS.contains(&ms)) {
+        return Some(format!("needs a `max_pause_ms` in {MAX_PAUSE_MS:?}"));
+    } else if policy.standby.is_some_and(|s| !STANDBY_EVERY_MS.contains(&s.every_ms) || s.max_age_ms() <= s.every_ms) {
+        return Some(format!("needs an `every_ms` in {STANDBY_EVERY_MS:?}, and a larger `max_age_ms`"));
+    }
+    let backup = policy.backup.as_ref()?;
+    let mut lists = [&backup.before, &backup.after].into_iter();
+    if lists.any(|hooks| hooks.len() > BACKUP_HOOKS_MAX || hooks.iter().any(|hook| hook.command.is_empty())) {
+        return Some(format!("can have {BACKUP_HOOKS_MAX} hooks of each kind, and each needs a command"));
+    } else if !proto::syntax::is_docker_name(&backup.target) {
+        return Some("needs the name of a backup target".to_owned());
+    }
+    of_cron(&backup.schedule)
+}

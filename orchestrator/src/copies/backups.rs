@@ -1,0 +1,211 @@
+//! Has a node run restic: saves volumes and the cluster's state, lists, restores and checks.
+
+use proto::id::{NodeId, ProjectName, ServiceKey};
+use proto::spec::{BackupHook, BackupPolicy};
+use proto::streams::{CHUNK_BYTES, Input};
+use proto::task_state::Phase;
+use proto::v1::mirror_action::Step;
+use proto::v1::restic_step::Command as Restic;
+use proto::v1::{self, CaptureMode};
+use std::sync::Arc;
+use tonic::Status;
+
+use super::claims::Claim;
+use super::progress::Progress;
+use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags};
+use crate::engine::State;
+use crate::engine::copies::{Group, backup, restore};
+use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, Mirror, SwitchCause};
+use crate::pki::salt::unsalted;
+use crate::restore::backup_file;
+
+/// The name of the file in a snapshot of the cluster's state.
+const STATE_FILE: &str = "cluster.backup";
+
+#[derive(Debug)]
+pub struct Restore {
+    pub snapshot: v1::BackupSnapshot,
+    pub project: ProjectName,
+    pub volumes: Vec<v1::TargetVolume>,
+    pub to: Option<NodeId>,
+}
+
+/// What `BackupTarget::repository` holds.
+pub fn sealed_text(repository: &v1::Repository) -> String {
+    serde_json::json!([repository.location, repository.password, repository.environment]).to_string()
+}
+
+impl Copier {
+    fn target(&self, name: &str) -> Result<Arc<BackupTarget>, Status> {
+        let unknown = || {
+            Status::not_found(format!("there is no backup target `{name:.80}`; `ctl backup target list` shows them"))
+        };
+        self.state().backup_target(name).cloned().ok_or_else(unknown)
+    }
+
+    fn restic(&self, target: &BackupTarget, command: Restic) -> Result<Step, Status> {
+        let unreadable =
+            || Status::failed_precondition("the keys of the target cannot be read; add it again with --replace");
+        let blob = self.state().blob(&target.repository).cloned().ok_or_else(unreadable)?;
+        let content = self.sealer.unseal(&blob).map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let (location, password, environment) = serde_json::from_str(&unsalted(&content)).map_err(|_| unreadable())?;
+        let repository = Some(v1::Repository { location, password, environment });
+        Ok(Step::Restic(v1::ResticStep { repository, command: Some(command) }))
+    }
+
+    /// restic fails instead of waiting when it removes or checks snapshots beside another run.
+    async fn claim_repository(&self, target: &BackupTarget) -> Claim {
+        self.claims.claim(&format!("repository-{}", proto::digest::short_hash(&target.location))).await
+    }
+
+    fn any_node(&self, location: &str) -> Result<NodeId, Status> {
+        backup::any_node(&self.state(), location).map_err(Status::failed_precondition)
+    }
+
+    /// Returns whether the repository is new.
+    pub(crate) async fn open_repository(&self, repository: v1::Repository) -> Result<bool, Status> {
+        let node = self.any_node(&repository.location)?;
+        let step = Step::Restic(v1::ResticStep { repository: Some(repository), command: Some(Restic::Init(true)) });
+        Ok(self.ask(node, NO_MIRROR, step).await?.created)
+    }
+
+    pub(crate) async fn list(&self, name: &str) -> Result<Vec<v1::BackupSnapshot>, Status> {
+        let target = self.target(name)?;
+        // Any viewer can ask, and each answer is a process on a node.
+        let _turn = self.claims.claim(&format!("list-{}", proto::digest::short_hash(&name))).await;
+        let listed =
+            self.ask(self.any_node(&target.location)?, NO_MIRROR, self.restic(&target, Restic::List(true))?).await?;
+        Ok(listed.snapshots.iter().filter_map(|snapshot| snapshot_tags::read(name, snapshot)).collect())
+    }
+
+    pub(crate) async fn verify(&self, name: &str, read_data: bool) -> Result<(), Status> {
+        let target = self.target(name)?;
+        let _repository = self.claim_repository(&target).await;
+        let step = self.restic(&target, Restic::Check(v1::ResticCheck { read_data }))?;
+        self.ask(self.any_node(&target.location)?, NO_MIRROR, step).await.map(drop)
+    }
+
+    /// For an operator. It removes no snapshots, so that one from before a risky change outlasts one from after it.
+    pub(crate) async fn back_up_now(&self, group: &Group, policy: BackupPolicy) -> Copied {
+        let _claim = self.claims.claim(&group.mirror_name(CopyKind::Backup.as_str())).await;
+        let state = self.state();
+        let now = group.in_state(&state);
+        let now = now.filter(|now| now.first().is_live()).ok_or("it has moved or was removed meanwhile".to_owned());
+        let checked = now.and_then(|now| now.check_readable(&state)).and(backup::check(
+            &state,
+            group.project(),
+            &policy.target,
+            group.node(),
+        ));
+        checked.map_err(Status::failed_precondition)?;
+        self.back_up(group, &BackupPolicy { keep: Default::default(), ..policy }).await
+    }
+
+    /// The caller has claimed the mirror.
+    pub(super) async fn back_up(&self, group: &Group, policy: &BackupPolicy) -> Copied {
+        let copied = Box::pin(self.capture_and_upload(group, policy)).await;
+        self.record(group, CopyKind::Backup, copied).await
+    }
+
+    async fn capture_and_upload(&self, group: &Group, policy: &BackupPolicy) -> Copied {
+        let (state, target) = (self.state(), self.target(&policy.target)?);
+        let (before, after) = (hooks(&state, group, &policy.before)?, hooks(&state, group, &policy.after)?);
+        let step = v1::CaptureStep { before, after, ..capture_step(&state, group, CaptureMode::Paused) };
+        let (generation, mirror) = (step.generation, group.mirror_name(CopyKind::Backup.as_str()));
+        let captured = self.ask(group.node(), &mirror, Step::Capture(step)).await?;
+        let copy = self.good_copy(CopyPlace::Target(policy.target.clone()), &captured);
+        let upload = v1::ResticBackup {
+            tags: snapshot_tags::write(&state, Some(group), &copy),
+            series: format!("{}-{:.8}", series(&state, group.project().as_str()), group.lineage()),
+            keep: Some((&policy.keep).into()),
+            generation,
+            ..Default::default()
+        };
+        let _repository = self.claim_repository(&target).await;
+        let uploaded = self.ask(group.node(), &mirror, self.restic(&target, Restic::Backup(upload))?).await?;
+        Ok((copy, [captured.warnings, uploaded.warnings].concat()))
+    }
+
+    pub(crate) async fn save_state(&self, name: &str) -> Copied {
+        let copied = Box::pin(self.upload_state(name)).await;
+        let (outcome, warnings) = for_log(&copied);
+        self.commit(CopyChange::StateSaved { target: name.to_owned(), outcome, warnings }).await?;
+        copied
+    }
+
+    async fn upload_state(&self, name: &str) -> Copied {
+        let target = self.target(name)?;
+        let _repository = self.claim_repository(&target).await;
+        let (state, node) = (self.state(), self.any_node(&target.location)?);
+        let saved = Arc::clone(&state);
+        let file = tokio::task::spawn_blocking(move || backup_file::of_running_cluster(&saved)).await;
+        let file = file.map_err(|error| Status::internal(error.to_string()))??;
+        let size = v1::MirrorResult { bytes: file.len() as u64, ..Default::default() };
+        let copy = self.good_copy(CopyPlace::Target(name.to_owned()), &size);
+        let upload = v1::ResticBackup {
+            tags: snapshot_tags::write(&state, None, &copy),
+            series: series(&state, "cluster"),
+            keep: Some((&target.state_keep).into()),
+            file_name: STATE_FILE.to_owned(),
+            ..Default::default()
+        };
+        let mut stream = self.open(node, NO_MIRROR, self.restic(&target, Restic::Backup(upload))?).await?;
+        let send = async {
+            for part in file.chunks(CHUNK_BYTES) {
+                // If the node has given up, its answer says why.
+                let _ = stream.input.send(Input::Data(part.to_vec().into()).into()).await;
+            }
+            let _ = stream.input.send(Input::Eof(true).into()).await;
+            Ok(())
+        };
+        let ((), result) = tokio::try_join!(send, self.result(node, &mut stream.output))?;
+        Ok((copy, result.warnings))
+    }
+
+    /// Returns the node that has the volumes now.
+    pub(crate) async fn restore(&self, order: Restore, progress: &Progress) -> Result<NodeId, Status> {
+        let Restore { snapshot, project, volumes, to } = order;
+        let target = self.target(&snapshot.target)?;
+        let names = Vec::from_iter(volumes.iter().map(|volume| volume.docker_name.clone()));
+        let destination = |to| {
+            restore::destination(&self.state(), &project, &names, to, &target.location)
+                .map_err(Status::failed_precondition)
+        };
+        let name = format!("restore-{}", proto::digest::short_hash(&names));
+        let mirror = Mirror { node: destination(to)?.node, name, generation: self.state().revision() };
+        let busy = || Status::failed_precondition("these volumes are being restored already; wait for that");
+        let _claim = self.claims.try_claim(&mirror.name).ok_or_else(busy)?;
+        progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, self.state().node_name(mirror.node)));
+        let directories = volumes.iter().map(|volume| volume.from.clone()).collect();
+        let download =
+            Restic::Restore(v1::ResticRestore { snapshot: snapshot.id, directories, generation: mirror.generation.0 });
+        progress.cancellable(self.ask(mirror.node, &mirror.name, self.restic(&target, download)?)).await?;
+        // The download may have taken hours.
+        match destination(Some(mirror.node))?.replaced {
+            Some(group) => {
+                self.switch(&group, volumes, SwitchCause::Restore, progress, async { Ok(mirror.clone()) }).await?
+            }
+            None => self.install(&mirror, volumes, progress).await?,
+        }
+        Ok(mirror.node)
+    }
+}
+
+/// With the cluster's id, so that a new cluster never removes the snapshots that it is to be restored from.
+fn series(state: &State, of: &str) -> String {
+    format!("{of}-{}", state.cluster().map(|id| id.short()).unwrap_or_default())
+}
+
+fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::TaskHook>, Status> {
+    let locate = |hook: &BackupHook| {
+        let key = ServiceKey { project: group.project().clone(), service: hook.service.clone() };
+        let running = state
+            .tasks_of(&key)
+            .filter(|t| t.node == group.node() && t.is_wanted() && t.status.phase == Phase::Running);
+        let task = running.min_by_key(|task| !task.status.is_ready()).map(|task| task.id.0);
+        let task = task
+            .ok_or_else(|| Status::failed_precondition(format!("a hook cannot run, because {key} is not running")))?;
+        Ok(v1::TaskHook { task, hook: Some(hook.into()) })
+    };
+    hooks.iter().map(locate).collect()
+}

@@ -1,0 +1,151 @@
+//! The leader's loop: starts the work that is due, and has nodes delete the mirrors that nothing needs.
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use proto::id::NodeId;
+use proto::node::FEATURE_COPIES;
+use proto::v1;
+use proto::v1::mirror_action::Step;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::claims::{Claim, Claims};
+use super::progress::Progress;
+use super::{Copier, NO_MIRROR};
+use crate::engine::State;
+use crate::engine::copies::{self, Group, Work, promotion};
+use crate::engine::model::copies::{CopyChange, CopyKind};
+use crate::leading;
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// In a large cluster, looking takes at most this share of the time.
+const PAUSE_PER_WORK: u32 = 20;
+/// Copies of one kind that one project has under way on one node. No project waits for another's slow hook.
+const AT_ONCE: usize = 4;
+/// Agents need a moment to find a new leader, and a copy that is asked for before then would count as failed.
+const SESSIONS_AWAITED: Duration = Duration::from_secs(3);
+const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(60);
+
+impl Copier {
+    pub async fn run(self, stop: CancellationToken) {
+        leading::in_each_term(&self.raft, stop, || self.lead()).await;
+    }
+
+    async fn lead(&self) {
+        sleep(SESSIONS_AWAITED).await;
+        self.expect_leftovers(&self.state());
+        let (mut states, mut running) = (self.raft.state(), FuturesUnordered::new());
+        loop {
+            let (state, began) = (states.borrow_and_update().clone(), Instant::now());
+            running.extend(
+                copies::due(&state, self.now(), self.clock.wall()).into_iter().filter_map(|work| self.begin(work)),
+            );
+            running.extend(self.sweeps(&state));
+            let is_idle = !copies::is_in_use(&state) && self.claims.mirrors().is_empty();
+            drop(state);
+            let pause = sleep(LOOK_EVERY.max(began.elapsed() * PAUSE_PER_WORK));
+            let wait = async {
+                pause.await;
+                tokio::select! {
+                    _ = states.changed(), if is_idle => {}
+                    () = self.claims.written.notified(), if is_idle => {}
+                    else => {}
+                }
+            };
+            let work = async {
+                while running.next().await.is_some() {}
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = wait => {}
+                () = work => {}
+            }
+        }
+    }
+
+    /// An earlier leader may have died in the middle of a move or a restore.
+    fn expect_leftovers(&self, state: &State) {
+        for node in state.nodes().filter(|node| copies::is_in_use(state) && node.info.features.contains(FEATURE_COPIES))
+        {
+            self.claims.note(node.info.id, ["unknown".to_owned()]);
+        }
+    }
+
+    /// `None` if it is under way, or has to wait for its turn.
+    fn begin(&self, work: Work) -> Option<BoxFuture<'_, ()>> {
+        let claims = match &work {
+            Work::Standby(group, _) => self.turn(group, CopyKind::Standby)?,
+            Work::Backup(group, _) => self.turn(group, CopyKind::Backup)?,
+            Work::Promote(promotion) => vec![self.claims.try_claim(&promotion.group.mirror_name("promote"))?],
+            Work::DropStandby(group) => vec![self.claims.try_claim(&group.mirror_name("drop"))?],
+            Work::SaveState(target) => vec![self.claims.try_claim(&format!("state-{target}"))?],
+        };
+        Some(Box::pin(async move {
+            if let Err(status) = Box::pin(self.perform(work)).await {
+                tracing::info!(cause = status.message(), "a copy has failed");
+            }
+            drop(claims);
+        }))
+    }
+
+    fn turn(&self, group: &Group, kind: CopyKind) -> Option<Vec<Claim>> {
+        let seat = |number| {
+            self.claims.try_claim(&format!("seat-{}-{}-{}-{number}", kind.as_str(), group.node(), group.project()))
+        };
+        Some(vec![self.claims.try_claim(&group.mirror_name(kind.as_str()))?, (0..AT_ONCE).find_map(seat)?])
+    }
+
+    async fn perform(&self, work: Work) -> Result<(), Status> {
+        match work {
+            Work::Standby(group, to) => self.renew_standby(&group, to).await.map(drop),
+            Work::Backup(group, policy) => self.back_up(&group, &policy).await.map(drop),
+            Work::SaveState(target) => self.save_state(&target).await.map(drop),
+            Work::DropStandby(group) => self.commit(CopyChange::DropStandby { set: group.set() }).await,
+            Work::Promote(found) => {
+                let Err(status) = self.promote(&found, &Progress::default()).await else { return Ok(()) };
+                let failure = Status::aborted(format!("{}: {}", promotion::FAILED, status.message()));
+                self.record(&found.group, CopyKind::Standby, Err(failure)).await.map(drop)
+            }
+        }
+    }
+
+    fn sweeps(&self, state: &State) -> Vec<BoxFuture<'_, ()>> {
+        let (mut kept, claimed) = (copies::mirrors_kept(state), self.claims.claimed());
+        kept.iter().for_each(|(node, names)| self.claims.note(*node, names.iter().cloned()));
+        let mut sweeps: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for (node, names) in self.claims.mirrors() {
+            let has_surplus = names.difference(kept.entry(node).or_default()).any(|name| !claimed.contains(name));
+            if state.node(node).is_none() {
+                self.claims.swept(node, &BTreeSet::new());
+            } else if has_surplus
+                && state.is_node_up(node)
+                && !state.is_paused()
+                && let Some(claim) = self.claims.try_claim(&format!("sweeper-{node}"))
+            {
+                sweeps.push(Box::pin(async move {
+                    if let Err(status) = self.sweep(node).await {
+                        tracing::info!(cause = status.message(), "unused copies were not deleted");
+                        sleep(SWEEP_AGAIN_AFTER).await;
+                    }
+                    drop(claim);
+                }));
+            }
+        }
+        sweeps
+    }
+
+    /// A mirror is claimed until State has it, so the claims must be read first.
+    async fn sweep(&self, node: NodeId) -> Result<(), Status> {
+        let _writers_wait = self.claims.claim(&Claims::sweep_of(node)).await;
+        let mut keep = self.claims.claimed();
+        self.raft.read_barrier().await.map_err(|error| Status::aborted(error.to_string()))?;
+        keep.extend(copies::mirrors_kept(&self.state()).remove(&node).unwrap_or_default());
+        self.ask(node, NO_MIRROR, Step::Sweep(v1::SweepStep { keep: keep.iter().cloned().collect() })).await?;
+        self.claims.swept(node, &keep);
+        Ok(())
+    }
+}

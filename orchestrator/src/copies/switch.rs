@@ -1,0 +1,152 @@
+//! Makes a mirror the content of volumes: stops their tasks, installs it, and records where they are now.
+
+use proto::id::NodeId;
+use proto::v1::mirror_action::Step;
+use proto::v1::{self, CaptureMode};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tonic::{Code, Status};
+
+use super::progress::Progress;
+use super::{Copier, volume_labels};
+use crate::engine::State;
+use crate::engine::copies::Group;
+use crate::engine::copies::promotion::Promotion;
+use crate::engine::model::Volume;
+use crate::engine::model::copies::{CopyChange, CopyKind, Mirror, SwitchCause};
+
+const PROLONG_EVERY: Duration = Duration::from_secs(2);
+/// An agent that dies between two volumes of a group must finish the rest before a task starts.
+const INSTALL_REPEATED_FOR: Duration = Duration::from_secs(120);
+/// A task is not placed on a volume that its node has not reported.
+const REPORT_AWAITED: Duration = Duration::from_secs(5);
+
+impl Copier {
+    pub(crate) async fn move_volumes(&self, group: &Group, to: NodeId, progress: &Progress) -> Result<(), Status> {
+        let (standby, own) = (group.mirror_name(CopyKind::Standby.as_str()), group.mirror_name("move"));
+        let busy = || Status::failed_precondition(format!("{} is being moved already; wait for that", group.title()));
+        let _own = self.claims.try_claim(&own).ok_or_else(busy)?;
+        progress.say(format!("copying {} to {} while its services run", group.title(), self.state().node_name(to)));
+        let has_standby =
+            group.first().standby.mirror().is_some_and(|mirror| mirror.node == to && mirror.name == standby);
+        let ahead = async {
+            if has_standby {
+                // A standby copy must stay consistent. If this pass fails, the last one only has more to do.
+                let claim = self.claims.claim(&standby).await;
+                let _ = self.renew_standby(group, to).await;
+                return Ok((&standby, Some(claim)));
+            }
+            let (_, result) = self.transfer(group, to, &own, CaptureMode::Rough).await?;
+            if result.relayed {
+                progress
+                    .say("the nodes cannot connect to each other, so the data passes through the leader".to_owned());
+            }
+            Ok((&own, None))
+        };
+        let (name, _standby) = progress.cancellable(ahead).await?;
+        let state = self.state();
+        let now = group.in_state(&state);
+        let now = now.ok_or_else(|| Status::failed_precondition("a volume was removed meanwhile"))?;
+        now.check_move(&state, to).map_err(Status::failed_precondition)?;
+        let last = Box::pin(async { Ok(self.transfer(group, to, name, CaptureMode::Idle).await?.0) });
+        self.switch(group, same_names(&state, group), SwitchCause::Move, progress, last).await
+    }
+
+    pub(crate) async fn promote(
+        &self,
+        Promotion { group, mirror }: &Promotion,
+        progress: &Progress,
+    ) -> Result<(), Status> {
+        let _claim = self.claims.claim(&mirror.name).await;
+        let state = self.state();
+        let is_lost = |volume: &&std::sync::Arc<Volume>| volume.is_live() && state.is_volume_lost(volume);
+        if !state.volumes_of_set(&group.set()).is_some_and(|volumes| volumes.iter().any(is_lost)) {
+            return Err(Status::failed_precondition(format!("{} is no longer lost", group.title())));
+        }
+        self.switch(group, same_names(&state, group), SwitchCause::Promotion, progress, async { Ok(mirror.clone()) })
+            .await
+    }
+
+    /// `last_step` runs once the tasks have stopped, and returns the mirror. After a failure they start again.
+    pub(super) async fn switch(
+        &self,
+        group: &Group,
+        targets: Vec<v1::TargetVolume>,
+        cause: SwitchCause,
+        progress: &Progress,
+        last_step: impl Future<Output = Result<Mirror, Status>>,
+    ) -> Result<(), Status> {
+        self.commit(CopyChange::Lock { set: group.set(), prolong: false }).await?;
+        progress.say("stopping the tasks that have the volume; they start again afterwards".to_owned());
+        let stopped = async {
+            self.until(|state| group.volumes().iter().all(|volume| state.is_volume_at_rest(volume))).await;
+            last_step.await
+        };
+        let installed = Box::pin(async {
+            let mirror = progress.cancellable(stopped).await?;
+            self.install(&mirror, targets, progress).await.map(|()| mirror)
+        });
+        let installed = tokio::select! {
+            // Somebody else may have the lock by now.
+            lost = self.prolong(group) => return Err(lost),
+            installed = installed => installed,
+        };
+        let switched =
+            async { self.commit(CopyChange::Switch { set: group.set(), to: installed?, cause }).await }.await;
+        if switched.is_err() {
+            // If this fails too, the lock ends by itself.
+            let _ = self.commit(CopyChange::Unlock { set: group.set() }).await;
+        }
+        switched
+    }
+
+    async fn prolong(&self, group: &Group) -> Status {
+        loop {
+            sleep(PROLONG_EVERY).await;
+            if let Err(status) = self.commit(CopyChange::Lock { set: group.set(), prolong: true }).await {
+                return status;
+            }
+        }
+    }
+
+    pub(super) async fn install(
+        &self,
+        mirror: &Mirror,
+        volumes: Vec<v1::TargetVolume>,
+        progress: &Progress,
+    ) -> Result<(), Status> {
+        let (step, began) = (v1::InstallStep { volumes, generation: mirror.generation.0 }, Instant::now());
+        // Only volumes that are in use where they are replaced can be left half replaced.
+        let is_in_use = |target: &v1::TargetVolume| {
+            self.state().records_of(&target.docker_name).any(|v| v.key.node == mirror.node && v.is_live())
+        };
+        let result = loop {
+            match self.ask(mirror.node, &mirror.name, Step::Install(step.clone())).await {
+                Err(status) if status.code() == Code::Aborted && step.volumes.iter().any(is_in_use) => {
+                    if began.elapsed() > INSTALL_REPEATED_FOR {
+                        return Err(Status::aborted(format!(
+                            "{}, and only some volumes may have been replaced; repeat the command",
+                            status.message()
+                        )));
+                    }
+                    sleep(PROLONG_EVERY).await;
+                }
+                other => break other?,
+            }
+        };
+        progress.kept(result.previous);
+        let is_reported =
+            |state: &State| step.volumes.iter().all(|v| state.found(mirror.node, &v.docker_name).is_some());
+        let _ = tokio::time::timeout(REPORT_AWAITED, self.until(is_reported)).await;
+        Ok(())
+    }
+}
+
+fn same_names(state: &State, group: &Group) -> Vec<v1::TargetVolume> {
+    let target = |volume: &Volume| v1::TargetVolume {
+        from: volume.docker_name.clone(),
+        docker_name: volume.docker_name.clone(),
+        labels: volume_labels(state, group.project(), &volume.key.name),
+    };
+    group.volumes().iter().map(target).collect()
+}

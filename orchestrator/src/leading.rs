@@ -1,0 +1,33 @@
+//! For background work that only the leader does.
+
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use crate::engine::{Command, Outcome};
+use crate::raft::RaftHandle;
+
+/// Starts `work` in each term that this server leads, and drops it when the term ends.
+pub async fn in_each_term<F: Future<Output = ()>>(raft: &RaftHandle, stop: CancellationToken, work: impl Fn() -> F) {
+    let mut leadership = raft.leadership();
+    loop {
+        let leads = leadership.borrow_and_update().leading().is_some();
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = leadership.changed() => if changed.is_err() { return },
+            () = Box::pin(work()), if leads => return,
+        }
+    }
+}
+
+/// Proposes a command of the leader's own. State shows it when this returns.
+pub async fn commit(raft: &RaftHandle, command: Command) -> Result<(), Status> {
+    let applied = Box::pin(raft.propose(None, command)).await.map_err(|error| Status::aborted(error.to_string()))?;
+    match applied.outcome {
+        Outcome::Rejected(rejection) => Err(Status::failed_precondition(rejection.to_string())),
+        Outcome::Done { revision, .. } => {
+            let shown = raft.state().wait_for(|state| state.revision() >= revision).await.map(drop);
+            shown.map_err(|_| Status::aborted("the server is going down"))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,74 @@
+//! Which copies are made of a named volume: a standby copy on another node, and backups outside the cluster.
+
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+
+use super::job::Cron;
+use crate::id::ServiceName;
+
+pub const STANDBY_EVERY_DEFAULT_MS: u64 = 60_000;
+pub const STANDBY_EVERY_MS: RangeInclusive<u64> = 1_000..=86_400_000;
+pub const MAX_PAUSE_DEFAULT_MS: u64 = 1_000;
+pub const MAX_PAUSE_MS: RangeInclusive<u64> = 100..=60_000;
+pub const BACKUP_HOOK_DEFAULT_MS: u64 = 3_600_000;
+/// Of `before`, and of `after`.
+pub const BACKUP_HOOKS_MAX: usize = 16;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct CopyPolicy {
+    pub standby: Option<StandbyPolicy>,
+    pub backup: Option<BackupPolicy>,
+    /// How long the volume's writers may be paused for one copy; `None` means `MAX_PAUSE_DEFAULT_MS`.
+    pub max_pause_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StandbyPolicy {
+    pub every_ms: u64,
+    /// An older copy is not promoted automatically; `None` means three intervals.
+    pub max_age_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct BackupPolicy {
+    pub schedule: Cron,
+    /// The name of a backup target.
+    pub target: String,
+    pub keep: Retention,
+    /// Run before the copy is taken. If one fails, so does the backup.
+    pub before: Vec<BackupHook>,
+    /// Run after the copy was taken or has failed, and before the upload.
+    pub after: Vec<BackupHook>,
+}
+
+/// How many snapshots are kept, as in `restic forget`. If all are 0, all snapshots are kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+pub struct Retention {
+    pub last: u32,
+    pub hourly: u32,
+    pub daily: u32,
+    pub weekly: u32,
+    pub monthly: u32,
+    pub yearly: u32,
+}
+
+/// A command that runs in a container of a service which mounts the volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupHook {
+    pub service: ServiceName,
+    pub command: Vec<String>,
+    pub user: Option<String>,
+    /// `None` means `BACKUP_HOOK_DEFAULT_MS`.
+    pub timeout_ms: Option<u64>,
+}
+
+impl StandbyPolicy {
+    pub fn max_age_ms(&self) -> u64 {
+        self.max_age_ms.unwrap_or(self.every_ms.saturating_mul(3))
+    }
+}

@@ -1,0 +1,64 @@
+//! Which volumes can have standby copies and backups. `ctl check` and the server both ask here.
+
+use super::{OnLost, ProjectSpec, ServiceMode, ServiceSpec};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyProblem {
+    /// A path in the Compose file.
+    pub field: String,
+    pub message: String,
+    pub hint: String,
+}
+
+pub fn copy_problems(spec: &ProjectSpec) -> Vec<CopyProblem> {
+    let problem = |key: &String| {
+        let (message, hint) = of_volume(spec, key).or_else(|| of_services(spec, key))?;
+        Some(CopyProblem { field: format!("volumes.{key}.x-wherry"), message, hint: hint.to_owned() })
+    };
+    spec.copies.keys().filter_map(problem).collect()
+}
+
+fn of_volume(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> {
+    let Some(volume) = spec.volumes.get(key) else {
+        return Some((format!("volume `{key}` is not defined"), "add it under the top level `volumes:`"));
+    };
+    let name = volume.name_in_docker(&spec.name, key);
+    let mut others = spec.volumes.iter().filter(|(other, _)| *other != key);
+    if volume.external {
+        Some((
+            "Wherry does not copy an external volume".to_owned(),
+            "replace `external: true` by `name:` with its name in Docker",
+        ))
+    } else if volume.driver.as_deref().is_some_and(|driver| driver != "local") || !volume.driver_opts.is_empty() {
+        Some((
+            "Wherry does not copy a volume with a driver or driver options".to_owned(),
+            "use the tools of its storage",
+        ))
+    } else {
+        let (twin, _) = others.find(|(other, volume)| volume.name_in_docker(&spec.name, other) == name)?;
+        Some((format!("`{twin}` is another key for the same volume"), "use one key for it"))
+    }
+}
+
+fn of_services(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> {
+    let policy = &spec.copies[key];
+    let mounts = |service: &ServiceSpec| service.container.mounts.iter().any(|mount| mount.volume() == Some(key));
+    for (name, service) in spec.services.iter().filter(|(_, service)| mounts(service)) {
+        let is_spread = (1..service.replicas).contains(&service.placement.max_per_node);
+        if service.mode == ServiceMode::Global || is_spread || service.is_shared_storage(key) {
+            let message =
+                format!("`{name}` has this volume on several nodes, and Wherry copies only a volume that is on one");
+            return Some((message, "give each replica a service and a volume of its own"));
+        }
+        if service.failover.on_lost == Some(OnLost::Replace) && policy.standby.is_some() {
+            let message = format!("with `on_lost: replace`, `{name}` would start empty instead of on the standby copy");
+            return Some((message, "write `on_lost: fence`, or remove `on_lost`"));
+        }
+    }
+    let mut hooks = policy.backup.iter().flat_map(|backup| backup.before.iter().chain(&backup.after));
+    let stray = hooks.find(|hook| spec.services.get(&hook.service).is_some_and(|s| !mounts(s) || s.job.is_some()))?;
+    Some((
+        format!("a hook cannot run in `{}`", stray.service),
+        "name a service that mounts this volume and keeps running",
+    ))
+}

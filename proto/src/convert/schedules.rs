@@ -1,0 +1,18 @@
+//! Protobuf conversions for what happens on a schedule: jobs, standby copies and backups.
+
+use super::ConvertError;
+use crate::spec::{
+    BackupHook, BackupPolicy, Concurrency, CopyPolicy, Cron, JobSchedule, JobSpec, Retention, StandbyPolicy,
+};
+use crate::v1;
+
+enumeration!(Concurrency { Forbid, Queue, Allow });
+
+mirror!(Cron { expression: same, timezone: same });
+mirror!(JobSchedule { cron: message, concurrency: word_or_default, skips_missed: same });
+mirror!(JobSpec { schedules: list, forbids_manual: same, timeout_ms: same, retries: same, every_node: same });
+mirror!(CopyPolicy { standby: message_if, backup: message_if, max_pause_ms: same });
+mirror!(StandbyPolicy { every_ms: same, max_age_ms: same });
+mirror!(BackupPolicy { schedule: message, target: same, keep: part, before: list, after: list });
+mirror!(Retention { last: same, hourly: same, daily: same, weekly: same, monthly: same, yearly: same });
+mirror!(BackupHook { service: text, command: same, user: same, timeout_ms: same });

@@ -1,0 +1,129 @@
+//! The commands of a script about jobs, standby copies and backups.
+
+use orchestrator::engine::copies::{self, Work};
+use orchestrator::engine::model::copies::{
+    BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause,
+};
+use orchestrator::engine::{Command, Outcome, jobs};
+use proto::id::BlobDigest;
+use proto::revision::Wall;
+use proto::spec::{BackupPolicy, CopyPolicy, StandbyPolicy};
+
+use super::spec::{cron, ms};
+use super::{Done, World, pairs};
+
+/// The options of a line `copies KEY` in a manifest. Backups go to `far`.
+pub(super) fn policy(options: &[&str]) -> Result<CopyPolicy, String> {
+    let mut policy = CopyPolicy::default();
+    for (option, value) in pairs(options)? {
+        match option {
+            "standby" => policy.standby = Some(StandbyPolicy { every_ms: ms(value)?, max_age_ms: None }),
+            "backup" => {
+                policy.backup =
+                    Some(BackupPolicy { schedule: cron(value), target: "far".to_owned(), ..Default::default() })
+            }
+            other => return Err(format!("no option `{other}`")),
+        }
+    }
+    Ok(policy)
+}
+
+impl World {
+    /// Each shows the events of its own subject.
+    pub(super) fn obey_about_schedules(&mut self, words: &[&str]) -> Done {
+        let seen = self.state.events_made();
+        match *words {
+            // Time passes, only these nodes are heard, the leader acts, and the agents start and stop what they should.
+            ["jobs", span, ref heard @ ..] => {
+                self.pass_quietly(span, heard)?;
+                for _ in 0..3 {
+                    self.command(Command::StepJobs { steps: jobs::steps(&self.state, self.now, Wall(self.now.0)) });
+                    self.pass_quietly("0s", heard)?;
+                    self.start_and_stop_tasks()?;
+                }
+            }
+            ["copies", "target"] => {
+                let (projects, state_schedule, state_keep, state_backups, created_at) = Default::default();
+                let (location, repository) = ("s3:far.test/b".to_owned(), BlobDigest("keys".to_owned()));
+                let target = Box::new(BackupTarget {
+                    location,
+                    repository,
+                    projects,
+                    state_schedule,
+                    state_keep,
+                    state_backups,
+                    created_at,
+                });
+                self.change_copies(CopyChange::PutTarget { name: "far".to_owned(), target, replace: false });
+            }
+            // The same, and the copies that are due succeed or fail at once.
+            ["copies", how @ ("succeed" | "fail"), span, ref heard @ ..] => {
+                self.pass_quietly(span, heard)?;
+                for work in copies::due(&self.state, self.now, Wall(self.now.0)) {
+                    self.perform(work, how == "succeed");
+                }
+            }
+            _ => return Err("no such command".to_owned()),
+        }
+        for (_, event) in self.state.clone().events_after(seen).1 {
+            if ["job-", "standby-", "backup-", "volume-"].iter().any(|kind| event.kind.starts_with(kind)) {
+                self.say(format!("{} {}: {}", event.subject, event.kind, event.message));
+            }
+        }
+        Ok(())
+    }
+
+    /// The plans are other scripts' subject.
+    fn pass_quietly(&mut self, span: &str, heard: &[&str]) -> Done {
+        self.tick(span)?;
+        for name in heard {
+            self.beat_of(name)?;
+            self.command(Command::RenewLeases { node: self.id(name)? });
+        }
+        let shown = self.transcript.len();
+        self.settle()?;
+        self.transcript.truncate(shown);
+        Ok(())
+    }
+
+    fn start_and_stop_tasks(&mut self) -> Done {
+        let state = self.state.clone();
+        let mut due = state.tasks().filter(|t| state.is_node_up(t.node) && !(t.is_wanted() && t.has_container()));
+        due.try_for_each(|task| {
+            self.report(&task.id.to_string(), if task.is_wanted() { "running" } else { "stopped" }, &[])
+        })
+    }
+
+    fn perform(&mut self, work: Work, succeeds: bool) {
+        let (group, kind, place) = match work {
+            Work::Standby(group, node) => {
+                let mirror = Mirror { node, name: group.mirror_name("standby"), generation: self.state.revision() };
+                (group, CopyKind::Standby, CopyPlace::Mirror(mirror))
+            }
+            Work::Backup(group, policy) => (group, CopyKind::Backup, CopyPlace::Target(policy.target)),
+            Work::DropStandby(group) => {
+                self.say(format!("drops the standby copy of {}", group.title()));
+                return self.change_copies(CopyChange::DropStandby { set: group.set() });
+            }
+            Work::Promote(found) => {
+                self.change_copies(CopyChange::Lock { set: found.group.set(), prolong: false });
+                return self.change_copies(CopyChange::Switch {
+                    set: found.group.set(),
+                    to: found.mirror,
+                    cause: SwitchCause::Promotion,
+                });
+            }
+            Work::SaveState(_) => return,
+        };
+        self.say(format!("{} of {}", kind.as_str(), group.title()));
+        let copy = GoodCopy { place, taken: self.now, taken_at: Wall(self.now.0), bytes: 1, pause_ms: 1 };
+        let outcome = succeeds.then_some(copy).ok_or("no space left".to_owned());
+        self.change_copies(CopyChange::Copied { set: group.set(), kind, outcome, warnings: Vec::new() });
+    }
+
+    fn change_copies(&mut self, change: CopyChange) {
+        if let Outcome::Rejected(why) = self.command(Command::ChangeCopies { change: Box::new(change) }) {
+            self.say(format!("refused: {why}"));
+        }
+    }
+}

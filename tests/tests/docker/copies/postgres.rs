@@ -1,0 +1,125 @@
+//! PostgreSQL under pgbench, on disk: every standby copy has equal sums, a drain moves it, and it outlives its host.
+
+use std::time::{Duration, Instant};
+
+use tests::docker::cluster::Cluster;
+use tests::docker::engine_kind::Engines;
+use tests::docker::host::Host;
+use tests::docker::private_engine::{ON_DISK, Options};
+use tests::docker::{amount, figures};
+
+use super::setup::{next_copy, number, place, seize_standby};
+use crate::data::setup::host_of;
+use crate::hosts::setup::{eventually, start_servers};
+
+const IMAGE: &str = "wherry-test/postgres:15";
+/// Each transaction adds one amount to all four tables.
+const SUMS: &str = "select concat_ws(' ', 'sums', (select count(*) from pgbench_history), (select sum(abalance) from pgbench_accounts), \
+    (select sum(bbalance) from pgbench_branches), (select sum(tbalance) from pgbench_tellers), \
+    (select coalesce(sum(delta), 0) from pgbench_history), 'end')";
+
+/// The limits are wide, because the short form shares the machine. The figures show what was needed.
+fn manifest(volume: &str) -> String {
+    format!(
+        "name: p
+services:
+  db:
+    image: {IMAGE}
+    command: postgres -c max_wal_size=96MB -c checkpoint_timeout=30s
+    environment: {{POSTGRES_PASSWORD: p, PGUSER: postgres}}
+    volumes: ['data:/var/lib/postgresql/data']
+    healthcheck: {{test: pg_isready -h 127.0.0.1, interval: 2s, retries: 1, start_period: 2m}}
+    x-wherry: {{on_lost: fence}}
+volumes:
+  data: {volume}
+"
+    )
+}
+
+fn sql(host: &Host, query: &str) -> Result<String, String> {
+    host.engine.attempt(&["exec", "p-db-1", "psql", "-Atc", query])
+}
+
+/// The number of transactions in an answer to `SUMS`.
+#[track_caller]
+fn transactions(answer: &str) -> u64 {
+    let words = Vec::from_iter(answer.split("sums ").nth(1).unwrap_or_else(|| panic!("{answer}")).split(' ').take(5));
+    assert!(words.len() == 5 && words[2..].iter().all(|sum| *sum == words[1]), "the sums differ: {answer}");
+    number(words[0])
+}
+
+/// Recovers the host's standby copy with a PostgreSQL of its own.
+fn transactions_in_standby(host: &Host) -> u64 {
+    let data = seize_standby(host) + "/p_data";
+    transactions(&host.ok(&format!(
+        "rm {data}/postmaster.pid; docker run --rm -i --network none -u postgres --entrypoint postgres \
+        -v {data}:/var/lib/postgresql/data {IMAGE} --single -F postgres <<<\"{SUMS}\""
+    )))
+}
+
+/// With checkpoints all the time, so that the tables' files change during every copy.
+fn start_load(host: &Host) {
+    let script = "pgbench -n -c 2 -R 50 -T 9000 >/tmp/load 2>&1 & while psql -qc checkpoint; do sleep 2; done";
+    host.engine.docker(&["exec", "-d", "p-db-1", "sh", "-c", script]);
+}
+
+#[test]
+fn every_copy_is_consistent_and_takes_over() {
+    let on_disk = [0, 1, 2].map(|at| Options { data_mb: ON_DISK, ..Engines::Mixed.kind(at).into() });
+    let cluster = Cluster::wired_with(&on_disk);
+    cluster.hosts.iter().for_each(|host| host.engine.load_image(IMAGE));
+    let cluster = start_servers(cluster);
+    let (first, scale) = (&cluster.hosts[0], amount("WHERRY_PGBENCH_SCALE", 1));
+    assert!(first.apply(&manifest("{}")).err.contains("holds a database and has no copy"));
+    let primary = host_of(&cluster, "p-db-1");
+    let (host, containers) = (&cluster.hosts[primary], cluster.hosts[primary].running_containers());
+    host.ok(&format!("docker exec p-db-1 pgbench -qis {scale}"));
+    start_load(host);
+    let settings = format!("{{x-wherry: {{max_pause: 5s, standby: {{every: {}s, max_age: 2m}}}}}}", 3 + scale / 15);
+    assert!(first.apply(&manifest(&settings)).err.contains("also stops `db`"));
+
+    let (mut pauses, mut last, mut bytes) = (Vec::new(), 0, 0);
+    while (pauses.len() as u64) < amount("WHERRY_COPIES", 2) {
+        let copy = next_copy(first, "standby");
+        let found = transactions_in_standby(&cluster.hosts[place(&copy)]);
+        assert!(found >= last, "a copy went back from {last} to {found} transactions");
+        pauses.extend((found > last).then(|| Duration::from_millis(copy["pause_ms"].as_u64().expect("a number"))));
+        (last, bytes) = (found, copy["bytes"].as_u64().expect("a number"));
+        let load = host.ok("docker top p-db-1 | grep -c ' pgbench'; docker exec p-db-1 cat /tmp/load");
+        assert!(load.starts_with('2') && !load.contains("error"), "a request has failed: {load}");
+    }
+    assert_eq!(host.running_containers(), containers);
+    assert!(!first.ok("ctl events").contains("unhealthy"));
+    let (median, longest) = (figures::median(&pauses), pauses.iter().max().expect("a copy"));
+    figures::note(&format!(
+        "standby of {} MiB: {} copies, pause {median:.0?}, at most {longest:.0?}",
+        bytes >> 20,
+        pauses.len()
+    ));
+
+    let before = transactions(&sql(host, SUMS).expect("it answers"));
+    first.ok(&format!("ctl node drain h{primary} --move-volumes; ctl node activate h{primary}"));
+    let primary = host_of(&cluster, "p-db-1");
+    let host = &cluster.hosts[primary];
+    assert!(transactions(&sql(host, SUMS).expect("it answers")) >= before);
+    assert!(!host.ok("docker logs p-db-1 2>&1").contains("not properly shut down"));
+    let gap = "select extract(epoch from pg_postmaster_start_time() - max(mtime)) from pgbench_history";
+    figures::note(&format!("drain: started {} s after its last transaction", sql(host, gap).expect("it answers")));
+
+    start_load(host);
+    next_copy(first, "standby");
+    let before = transactions(&sql(host, SUMS).expect("it answers"));
+    next_copy(first, "standby");
+    let standby = &cluster.hosts[place(&next_copy(first, "standby"))];
+    cluster.disconnect(primary);
+    let (lost, lost_ms) = (Instant::now(), proto::peer::now_ms());
+    host.engine.destroy();
+    eventually("it serves on its standby copy", || sql(standby, "select 1").is_ok());
+    let took = lost.elapsed();
+    assert!(transactions(&sql(standby, SUMS).expect("it answers")) >= before);
+    let gone = sql(
+        standby,
+        &format!("select round({lost_ms} / 1e3 - extract(epoch from max(mtime)), 1) from pgbench_history"),
+    );
+    figures::note(&format!("failover: serves after {took:.1?}, without the last {} s", gone.expect("it answers")));
+}
