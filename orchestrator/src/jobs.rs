@@ -11,7 +11,8 @@ use crate::raft::{Clock, RaftHandle};
 
 /// Between two looks, however often State changes.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// With many jobs, looking takes at most this share of the time.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// With many jobs, the pause grows to so many times a look.
 const PAUSE_PER_WORK: u32 = 10;
 
 pub async fn run(raft: RaftHandle, clock: Arc<dyn Clock>, stop: CancellationToken) {
@@ -24,7 +25,7 @@ async fn lead(raft: &RaftHandle, clock: &dyn Clock) {
         let (state, wall, began) = (states.borrow_and_update().clone(), clock.wall(), Instant::now());
         let steps = jobs::steps(&state, raft.now().unwrap_or(state.clock()), wall);
         let next = jobs::next_look_ms(&state, wall).map(|ms| began + Duration::from_millis(ms));
-        let pause = PAUSE_MIN.max(began.elapsed() * PAUSE_PER_WORK);
+        let pause = (began.elapsed() * PAUSE_PER_WORK).clamp(PAUSE_MIN, PAUSE_MAX);
         drop(state);
         if !steps.is_empty()
             && let Err(status) = leading::commit(raft, Command::StepJobs { steps }).await

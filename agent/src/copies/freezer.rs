@@ -5,7 +5,7 @@
 //! together with the agent, the next agent finds a marker file and thaws.
 //!
 //! # Assumptions
-//! There is one `Frozen` at a time, and the agent sees the host's /proc and /sys/fs/cgroup.
+//! A container is in one `Frozen` at a time, and the agent sees the host's /proc and /sys/fs/cgroup.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -22,6 +22,7 @@ pub const GUARD_SLACK: Duration = Duration::from_millis(500);
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 /// With cgroups v1, a process that waits for a frozen one may never freeze. Like runc, we then thaw for a moment.
 const LOOKS_UNTIL_RETRY: u32 = 100;
+/// A directory with a file for each pause.
 const MARKER: &str = "paused-cgroups";
 const V1_FILE: &str = "freezer.state";
 const V2_FILE: &str = "cgroup.freeze";
@@ -83,9 +84,10 @@ impl Frozen {
     /// Returns when all processes have stopped.
     pub fn freeze(freezers: Vec<Freezer>, max_pause: Duration, data_dir: &Path) -> io::Result<Frozen> {
         let (ours, theirs): (Vec<_>, _) = freezers.into_iter().partition(|freezer| freezer.is(false));
-        let marker = data_dir.join(MARKER);
         // No sync is needed, since no pause outlasts the kernel.
         let list = String::from_iter(ours.iter().map(|freezer| format!("{}\n", freezer.0.display())));
+        let marker = data_dir.join(MARKER).join(proto::digest::short_hash(&list));
+        fs::create_dir_all(data_dir.join(MARKER)).map_err(cannot("create", &marker))?;
         fs::write(&marker, list).map_err(cannot("write", &marker))?;
         let guard = start_guard(&ours, max_pause + GUARD_SLACK).inspect_err(|_| drop(fs::remove_file(&marker)))?;
         let mut frozen = Frozen { since: Instant::now(), ours, theirs, guard, marker };
@@ -147,11 +149,12 @@ fn start_guard(freezers: &[Freezer], limit: Duration) -> io::Result<Child> {
 
 /// Ends the pause of an earlier agent, if it has left one.
 pub fn thaw_leftovers(data_dir: &Path) {
-    let Ok(list) = fs::read_to_string(data_dir.join(MARKER)) else { return };
+    let markers = fs::read_dir(data_dir.join(MARKER)).into_iter().flatten().flatten();
+    let list = String::from_iter(markers.filter_map(|marker| fs::read_to_string(marker.path()).ok()));
     for file in list.lines().map(Path::new).filter(|file| file.ends_with(V1_FILE) || file.ends_with(V2_FILE)) {
         let _ = Freezer(file.to_owned()).set(false);
     }
-    let _ = fs::remove_file(data_dir.join(MARKER));
+    let _ = fs::remove_dir_all(data_dir.join(MARKER));
 }
 
 #[cfg(test)]
@@ -186,7 +189,7 @@ mod tests {
         let frozen = Frozen::freeze(vec![ours.clone(), theirs.clone()], LONG, dir.path()).unwrap();
         assert!(frozen.holds() && ours.is(true));
         drop(frozen);
-        assert!(ours.is(false) && theirs.is(true) && !dir.path().join(MARKER).exists());
+        assert!(ours.is(false) && theirs.is(true) && dir.path().join(MARKER).read_dir().unwrap().count() == 0);
     }
 
     #[test]

@@ -3,7 +3,9 @@
 //! # Guarantees
 //! Before anything moves, a journal records the identity of each new directory. It travels from the mirror through the
 //! `previous` volume to its target, so a repeat finds it in one of these places and goes on from there, or fails.
+//! If one volume fails, the others get their previous content back.
 
+use proto::cause::PARTLY_INSTALLED;
 use proto::id::NodeId;
 use proto::v1::{InstallStep, TargetVolume};
 use serde::{Deserialize, Serialize};
@@ -55,9 +57,13 @@ pub async fn install(volumes: &dyn Volumes, node: NodeId, mirror: &Mirror, step:
         planned.push((target, install.plan(target).await?));
     }
     save(mirror.install_journal(), &install.journal).await?;
-    for (target, planned) in planned {
-        install.finish(target, &planned).await?;
-        previous.extend(volumes.find(&planned.previous).await?.map(|_| planned.previous));
+    for (at, (target, one)) in planned.iter().enumerate() {
+        if let Err(error) = install.finish(target, one).await {
+            return Err(install.undo_all(&step.volumes[..=at], error).await);
+        }
+    }
+    for (_, one) in planned {
+        previous.extend(volumes.find(&one.previous).await?.map(|_| one.previous));
     }
     Ok(previous)
 }
@@ -124,6 +130,29 @@ impl Install<'_> {
             }
             other => other.map(drop),
         }
+    }
+
+    /// The volumes of one service must not be from different moments.
+    async fn undo_all(&self, targets: &[TargetVolume], cause: CopyError) -> CopyError {
+        for target in targets {
+            if let Err(error) = self.undo(target).await {
+                return problem(format!("{cause}; {PARTLY_INSTALLED}: {error}"));
+            }
+        }
+        cause
+    }
+
+    async fn undo(&self, TargetVolume { from, docker_name: name, labels }: &TargetVolume) -> Result<()> {
+        let (planned, source) = (&self.journal.moves[from], self.journal.dir.join(from));
+        if self.volumes.find(name).await?.is_none_or(|dir| DirectoryId::of(&dir) != Some(planned.new)) {
+            return Ok(());
+        }
+        let dir = self.volumes.open_idle(name, labels).await?;
+        let kept = self.volumes.find(&planned.previous).await?;
+        swap::exchange(&dir, kept.as_ref().unwrap_or(&source))?;
+        // A repeat finds the new content in either place.
+        kept.iter().for_each(|kept| drop(swap::exchange(kept, &source)));
+        swap::sync(dir).await
     }
 
     /// For hosts whose volumes have a file system of their own.

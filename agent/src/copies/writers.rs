@@ -97,11 +97,13 @@ impl<'a> ContainerWriters<'a> {
     }
 
     fn try_pause(&mut self) -> Result<Option<Instant>> {
-        let turn = self.wait(self.context.access()?.pauses().turn())?;
         self.before = self.writers()?;
         let freezers = self.before.iter().filter_map(|user| Some(freezer_of(user.pid?, &user.id)));
         let freezers = freezers.collect::<io::Result<Vec<_>>>()?;
         let Some(max_pause) = self.max_pause.filter(|_| !freezers.is_empty()) else { return Ok(None) };
+        // If the writers change during this wait, the check after the pause shows it.
+        let containers = self.before.iter().map(|user| user.id.clone()).collect();
+        let turn = self.wait(self.context.access()?.pauses().turn(containers))?;
         turn.begin(max_pause + GUARD_SLACK);
         let frozen = Frozen::freeze(freezers, max_pause, &self.context.data_dir)?;
         Ok(Some(self.pause.insert((frozen, turn)).0.since))

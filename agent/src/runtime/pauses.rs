@@ -2,8 +2,9 @@
 //!
 //! It does not say which containers, because a check also fails if it needs a paused neighbour.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::sync::{Mutex, MutexGuard, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// How often something is repeated because of pauses. After that its failure counts, so that a hung service is noticed.
@@ -11,21 +12,32 @@ const REPEATS_MAX: usize = 3;
 
 #[derive(Debug, Default)]
 pub struct Pauses {
-    turn: Mutex<()>,
+    /// The containers for which a copy has its turn, each with the latest end of its pause once that has begun.
+    turns: watch::Sender<BTreeMap<String, Option<Instant>>>,
     /// When the last pause has ended, or will end at the latest.
     end: watch::Sender<Option<Instant>>,
 }
 
-/// The right to pause containers. There is only one, so that no copy thaws the containers of another.
+/// The right to pause some containers, so that no copy thaws the containers of another.
 #[derive(Debug)]
 pub struct PauseTurn<'a> {
     pauses: &'a Pauses,
-    _turn: MutexGuard<'a, ()>,
+    containers: Vec<String>,
 }
 
 impl Pauses {
-    pub async fn turn(&self) -> PauseTurn<'_> {
-        PauseTurn { pauses: self, _turn: self.turn.lock().await }
+    /// Waits only for the copies that pause one of the same containers.
+    pub async fn turn(&self, containers: Vec<String>) -> PauseTurn<'_> {
+        let mut changes = self.turns.subscribe();
+        let take = |turns: &mut BTreeMap<String, _>| {
+            let are_free = containers.iter().all(|id| !turns.contains_key(id));
+            turns.extend(containers.iter().filter(|_| are_free).map(|id| (id.clone(), None)));
+            are_free
+        };
+        while !self.turns.send_if_modified(take) {
+            let _ = changes.changed().await;
+        }
+        PauseTurn { pauses: self, containers }
     }
 
     /// Runs `attempt`. If it fails and has overlapped a pause, runs it again after the pause.
@@ -45,13 +57,21 @@ impl Pauses {
 impl PauseTurn<'_> {
     /// Announces a pause that lasts until this is dropped.
     pub fn begin(&self, at_most: Duration) {
-        self.pauses.end.send_replace(Some(Instant::now() + at_most));
+        let own = Some(Instant::now() + at_most);
+        self.pauses.turns.send_modify(|turns| {
+            turns.extend(self.containers.iter().map(|id| (id.clone(), own)));
+            self.pauses.end.send_modify(|end| *end = own.max(*end));
+        });
     }
 }
 
 impl Drop for PauseTurn<'_> {
     fn drop(&mut self) {
-        self.pauses.end.send_modify(|end| *end = end.map(|end| end.min(Instant::now())));
+        self.pauses.turns.send_modify(|turns| {
+            turns.retain(|id, _| !self.containers.contains(id));
+            let of_others = turns.values().copied().max().flatten();
+            self.pauses.end.send_modify(|end| *end = of_others.or(end.map(|end| end.min(Instant::now()))));
+        });
     }
 }
 
@@ -71,7 +91,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_failure_during_a_pause_is_repeated_after_it() {
         let (pauses, is_paused) = (Pauses::default(), Cell::new(true));
-        let turn = pauses.turn().await;
+        let turn = pauses.turn(vec!["db".to_owned()]).await;
         turn.begin(10 * SECOND);
         let resume = async {
             sleep(SECOND).await;
@@ -88,7 +108,7 @@ mod tests {
         for (is_paused, expected) in [(true, REPEATS_MAX + 1), (false, 1)] {
             let attempts = Cell::new(0);
             let attempt = || async {
-                let turn = pauses.turn().await;
+                let turn = pauses.turn(vec!["db".to_owned()]).await;
                 if is_paused {
                     turn.begin(SECOND);
                 }
@@ -98,5 +118,15 @@ mod tests {
             pauses.repeat(attempt, |()| true).await;
             assert_eq!(attempts.get(), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_waits_only_for_those_of_its_own_containers() {
+        let pauses = Pauses::default();
+        let turn =
+            |ids: [&str; 2]| tokio::time::timeout(Duration::from_secs(1), pauses.turn(ids.map(str::to_owned).into()));
+        let first = turn(["a", "b"]).await.unwrap();
+        assert!(turn(["c", "d"]).await.is_ok() && turn(["c", "b"]).await.is_err());
+        assert!(tokio::join!(turn(["c", "b"]), async { drop(first) }).0.is_ok());
     }
 }

@@ -113,9 +113,14 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     if gone.tasks > 0 {
         session.terminal.say(&format!("it had {} task{}", gone.tasks, plural(gone.tasks)));
     }
+    // One that was restored, promoted or moved lives on.
+    let is_abandoned = |v: &&v1::Volume| v.node == info.id && v.state == proto::states::VolumeState::Abandoned.as_str();
+    let old = Vec::from_iter(snapshot.volumes.iter().filter(is_abandoned).map(crate::output::volumes::title));
+    let named =
+        |title: &String| if old.contains(title) { format!("an abandoned copy of {title}") } else { title.clone() };
     if !gone.volumes.is_empty() {
         let fate = if is_lost { "these volumes are lost with it" } else { "these volumes stay on that host" };
-        session.terminal.say(&format!("{fate}: {}", gone.volumes.join(", ")));
+        session.terminal.say(&format!("{fate}: {}", Vec::from_iter(gone.volumes.iter().map(named)).join(", ")));
     }
     match (server, server_gone, failure) {
         (_, Some(_), _) => {

@@ -94,7 +94,7 @@ fn one_off_name(of: &ResolvedName, chosen: Option<String>) -> Result<ResolvedNam
         return Err(Failure::usage(format!("`{of}` is one slot")).hint("name the service, or use `ctl exec`"));
     }
     let random = getrandom::u32().unwrap_or_else(|_| std::process::id()) & 0xff_ffff;
-    let service = chosen.unwrap_or_else(|| format!("{:.40}-run-{random:06x}", of.key.service));
+    let service = chosen.unwrap_or_else(|| format!("{:.40}-run-{random:06x}", of.key.service.replace('.', "-")));
     service.parse::<ServiceName>().map_err(|error| Failure::usage(format!("--name: {error}")))?;
     Ok(ResolvedName { key: v1::ServiceKey { project: of.key.project.clone(), service }, slot: None })
 }

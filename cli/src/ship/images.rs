@@ -101,6 +101,12 @@ pub async fn pin(
         if let Some(pin) = shipped.or_else(found) {
             let container = Arc::make_mut(&mut service.container);
             (container.image_id, container.image_digest) = pin;
+        } else if service.job.is_some() && !loaded.builds.contains_key(name) {
+            // Unlike a service, it does not start now, so nothing else would tell.
+            let image = &service.container.image;
+            session.terminal.notes([format!(
+                "image `{image}` of the job {name} was not found; its runs fail unless their node can pull it"
+            )]);
         }
     }
     Ok(())

@@ -80,7 +80,7 @@ pub fn is_vacated(state: &State, node: &Node) -> bool {
 pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), String> {
     let (key, capacity) = (&volume.key, FreeCapacity::of(state));
     let node = state.node(to).ok_or("there is no such node")?;
-    let is_up = state.is_node_up(key.node);
+    let is_up = state.is_node_up(key.node) && !state.is_engine_down(key.node);
     if volume.is_path() {
         let (title, host) = (key.title(), &node.info.hostname);
         return Err(format!(

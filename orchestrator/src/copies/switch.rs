@@ -1,5 +1,6 @@
 //! Makes a mirror the content of volumes: stops their tasks, installs it, and records where they are now.
 
+use proto::cause::PARTLY_INSTALLED;
 use proto::id::NodeId;
 use proto::v1::mirror_action::Step;
 use proto::v1::{self, CaptureMode};
@@ -120,12 +121,14 @@ impl Copier {
         let is_in_use = |target: &v1::TargetVolume| {
             self.state().records_of(&target.docker_name).any(|v| v.key.node == mirror.node && v.is_live())
         };
+        let is_unfinished =
+            |status: &Status| status.code() == Code::Aborted || status.message().contains(PARTLY_INSTALLED);
         let result = loop {
             match self.ask(mirror.node, &mirror.name, Step::Install(step.clone())).await {
-                Err(status) if status.code() == Code::Aborted && step.volumes.iter().any(is_in_use) => {
+                Err(status) if is_unfinished(&status) && step.volumes.iter().any(is_in_use) => {
                     if began.elapsed() > INSTALL_REPEATED_FOR {
                         return Err(Status::aborted(format!(
-                            "{}, and only some volumes may have been replaced; repeat the command",
+                            "{PARTLY_INSTALLED}, so repeat the command: {}",
                             status.message()
                         )));
                     }

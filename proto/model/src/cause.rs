@@ -4,6 +4,8 @@
 //! writers take them from here, and readers ask `Cause::of`.
 
 pub const POST_START: &str = "post_start";
+/// An agent could neither finish nor undo the exchange of several volumes, so their tasks must not start yet.
+pub const PARTLY_INSTALLED: &str = "only some volumes may have been replaced";
 pub const CHECK_FAILED: &str = "health check failed: ";
 pub const NOT_PULLED: &str = "cannot be pulled";
 pub const NOT_SHIPPED: &str = "cannot be fetched from the cluster";

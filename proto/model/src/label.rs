@@ -24,6 +24,8 @@ pub const CONTAINER: &str = "wherry.container";
 pub const SPEC_HASH: &str = "wherry.spec-hash";
 /// In the spec of a one-off task, and not passed to Docker: the container starts when somebody has attached.
 pub const AWAITS_ATTACH: &str = "wherry.awaits-attach";
+/// In the spec of a job's run: the name of the job, by which a restored cluster recognises the run.
+pub const JOB: &str = "wherry.job";
 /// On an anonymous volume: its mount path in the container.
 pub const PATH: &str = "wherry.path";
 /// On a volume that holds what another one had before a restore or move: the name of that one.

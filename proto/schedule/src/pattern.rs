@@ -46,8 +46,9 @@ impl Pattern {
 
     /// The first match at or after `from` and before `until`.
     pub(crate) fn first_between(&self, from: DateTime, until: DateTime) -> Option<DateTime> {
-        let dates = std::iter::successors(Some(from.date()), |date| date.tomorrow().ok())
-            .take_while(|date| *date <= until.date());
+        let next =
+            |date: &Date| if self.months.has(date.month()) { *date } else { date.last_of_month() }.tomorrow().ok();
+        let dates = std::iter::successors(Some(from.date()), next).take_while(|date| *date <= until.date());
         let first = dates.filter(|date| self.matches(*date)).find_map(|date| {
             let earliest = if date == from.date() { from.time() } else { Time::midnight() };
             self.first_time(earliest).map(|time| date.to_datetime(time))

@@ -42,6 +42,13 @@ impl World {
                     self.start_and_stop_tasks()?;
                 }
             }
+            ["copies", "promote"] => {
+                let volume = self.state.volumes().find(|volume| volume.is_live()).ok_or("there is no volume")?;
+                match copies::promotion::of(&self.state, volume) {
+                    Ok(found) => self.perform(Work::Promote(found), true),
+                    Err(why) => self.say(format!("refused: {why}")),
+                }
+            }
             ["copies", "target"] => {
                 let (projects, state_schedule, state_keep, state_backups, created_at) = Default::default();
                 let (location, repository) = ("s3:far.test/b".to_owned(), BlobDigest("keys".to_owned()));

@@ -142,6 +142,10 @@ impl Restic {
         let (mut from, mut bytes) = (BufReader::new(from), Vec::new());
         while (&mut from).take(LINE_MAX_BYTES).read_until(b'\n', &mut bytes).await? > 0 {
             let text = redacted(plain_text(&std::mem::take(&mut bytes)), &self.repository);
+            // After a failure restic keeps trying to remove its lock, which would push the cause out.
+            if text.contains("Remove(<lock/") && !said.is_empty() {
+                continue;
+            }
             let lines = text.lines().filter(|line| !line.trim().is_empty() && !is_stack_frame(line));
             said.extend(lines.map(|line| line.trim().chars().take(MESSAGE_LINE_MAX_CHARS).collect::<String>()));
             said.drain(..said.len().saturating_sub(MESSAGE_LINES));

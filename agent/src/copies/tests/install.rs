@@ -72,6 +72,11 @@ async fn a_repeat_finishes_an_install_that_was_interrupted_anywhere_also_across_
             let (mirror, volumes) = (filled(&storage_in(dir.path())).await, FakeVolumes::new(MEMORY.as_ref(), calls));
             let first = volumes.install(&mirror, ["a", "b"], GENERATION).await;
             assert_ne!(content(&volumes.at("a")), "");
+            let is_new = |name| {
+                fs::read_dir(volumes.at(name)).is_ok_and(|files| files.count() > 0)
+                    && content(&volumes.at(name)) == "new"
+            };
+            assert_eq!(is_new("a"), is_new("b"), "only one was replaced: {first:?}");
             volumes.assert_installs(&mirror).await;
             if first.is_ok() {
                 break;

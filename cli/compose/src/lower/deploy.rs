@@ -84,7 +84,7 @@ fn mode(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) {
         Some("global") => deploy.mode = ServiceMode::Global,
         Some("replicated") | None => {}
         Some(job @ ("global-job" | "replicated-job")) => {
-            let meaning = "a service that runs to completion, and again only when it changes";
+            let meaning = "a service that runs to completion, and again when it changes or its node is removed";
             cx.notice(field.at, format!("`{}: {job}` means {meaning}", field.path));
             deploy.mode = if job == "global-job" { ServiceMode::Global } else { ServiceMode::Replicated };
             deploy.job_mode_at = Some(field.at);

@@ -67,11 +67,11 @@ fn choose(args: &BackupRestoreArgs, listed: &v1::ListBackupsResponse) -> Result<
     }
     found.sort_by_key(|backup| backup.at_unix_ms);
     found.reverse();
-    let mut taken = BTreeSet::new();
+    // A key that was renamed still means the same volume in Docker.
+    let (mut keys, mut names) = (BTreeSet::new(), BTreeSet::new());
     found.retain_mut(|backup| {
-        backup
-            .volumes
-            .retain(|key, _| (subject.volume.is_empty() || subject.volume == *key) && taken.insert(key.clone()));
+        backup.volumes.retain(|key, _| subject.volume.is_empty() || subject.volume == *key);
+        backup.volumes.retain(|key, name| keys.insert(key.clone()) & names.insert(name.clone()));
         !backup.volumes.is_empty()
     });
     if found.is_empty() {

@@ -159,7 +159,7 @@ async fn move_directly(
     let CopyEnd::Done(result) = copy_progress::attempt(session, client, CopyCall::Move(request)).await? else {
         return Ok(None);
     };
-    for line in chosen.iter().map(|one| has_moved(one, to)).filter(|line| !result.contains(line)) {
+    for line in chosen.iter().map(|one| has_moved(one, to)).filter(|_| !result.contains("has moved to")) {
         session.terminal.line(&line)?;
     }
     Ok(Some(goals))

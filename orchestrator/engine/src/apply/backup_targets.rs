@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::model::copies::{BackupTarget, CopyChange};
+use crate::model::copies::{BackupTarget, CopyChange, CopyPlace};
 use crate::state::State;
 
 const TARGETS_MAX: usize = 32;
@@ -15,7 +15,8 @@ pub(super) fn put(state: &mut State, name: &str, target: &BackupTarget, replace:
         None if state.backup_targets.len() >= TARGETS_MAX => {
             return Err(format!("a cluster can have {TARGETS_MAX} backup targets; remove one"));
         }
-        _ => {}
+        Some(_) => forget_backups(state, name),
+        None => {}
     }
     state.backup_targets.insert(name.to_owned(), Arc::new(target));
     Ok(())
@@ -29,8 +30,19 @@ pub(super) fn remove(state: &mut State, name: &str) -> Result<(), String> {
             return Err(format!("project {} is backed up to `{name}`; change its Compose file first", project.name));
         }
     }
+    forget_backups(state, name);
     state.backup_targets.remove(name);
     Ok(())
+}
+
+/// The name no longer leads to the repository that has them.
+fn forget_backups(state: &mut State, name: &str) {
+    let place = CopyPlace::Target(name.to_owned());
+    let saved =
+        state.volumes().filter(|volume| volume.backups.last_good.as_ref().is_some_and(|copy| copy.place == place));
+    for key in Vec::from_iter(saved.map(|volume| volume.key.clone())) {
+        *Arc::make_mut(&mut state.volumes[&key]).backups = Default::default();
+    }
 }
 
 /// The call, the target's name and the detail for the audit; `None` for the leader's own changes.

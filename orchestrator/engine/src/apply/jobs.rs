@@ -4,6 +4,7 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto_model::chain::shorten;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
+use proto_model::label;
 use proto_model::revision::Wall;
 use proto_model::spec::{Concurrency, Constraint};
 use proto_model::states::RunState;
@@ -16,12 +17,12 @@ use super::{done, one_off};
 use crate::jobs::runs::{self, Transition, nodes_of_runs, sibling};
 use crate::jobs::timetable::{self, MISSED_COUNTED_MAX};
 use crate::model::job::{JobRecord, JobRun, JobStep, RunOrder};
-use crate::model::{RunOptions, Service};
+use crate::model::{Lifecycle, RunOptions, Service};
 use crate::outcome::Outcome;
 use crate::state::State;
 use crate::words::span;
 
-/// Of runs that have succeeded, of those that were omitted, and of the others, so that one kind never hides another.
+/// Of runs that have succeeded, have failed, were omitted, and of the rest, so that one kind never hides another.
 const RUNS_KEPT: usize = 5;
 /// With `concurrency: allow`.
 const OVERLAPPING_MAX: usize = 10;
@@ -48,7 +49,9 @@ fn arm(state: &mut State, job: &Service) {
     let (basis, wall) = (timetable::basis(state, job), state.wall);
     if state.job(&job.key).is_none_or(|record| record.armed_for != basis) {
         let record = record(state, job);
-        (record.armed_for, record.cursor) = (basis, wall);
+        // A time that has just come still fires, if the new schedules have it too.
+        let from = record.next.take().map_or(wall, |next| wall.min(Wall(next.0.saturating_sub(1))));
+        (record.armed_for, record.armed_at, record.cursor) = (basis, from, from);
     }
 }
 
@@ -69,8 +72,11 @@ pub(super) fn step(state: &mut State, steps: &[(ServiceKey, JobStep)]) -> Outcom
         advance(state, &job);
         match *step {
             JobStep::Fire { after, due, missed, start } => fire(state, &job, (after, due), missed, start),
+            JobStep::Await { after, next } if record(state, &job).cursor == after => {
+                record(state, &job).next = Some(next)
+            }
             JobStep::Rewind => rewind(state, &job),
-            JobStep::Advance => continue,
+            JobStep::Advance | JobStep::Await { .. } => continue,
         }
         advance(state, &job);
     }
@@ -80,7 +86,8 @@ pub(super) fn step(state: &mut State, steps: &[(ServiceKey, JobStep)]) -> Outcom
 fn rewind(state: &mut State, job: &Service) {
     let (cursor, wall) = (record(state, job).cursor, state.wall);
     if wall < cursor {
-        record(state, job).cursor = wall;
+        let known = record(state, job);
+        (known.cursor, known.next) = (wall, None);
         let message = format!(
             "the clock went back by at least {}; times that have had their run are not repeated",
             span(cursor.0 - wall.0)
@@ -94,7 +101,7 @@ fn fire(state: &mut State, job: &Service, (after, due): (Wall, Wall), missed: u3
     if known.cursor != after || due <= after || known.fired_through(due).is_some() || !job.is_active() {
         return;
     }
-    known.cursor = due;
+    (known.cursor, known.next) = (due, None);
     if start.is_some() {
         note_fired(&mut known.fired, (if missed == 0 { after } else { due }, due));
     }
@@ -106,7 +113,7 @@ fn fire(state: &mut State, job: &Service, (after, due): (Wall, Wall), missed: u3
             MISSED_COUNTED_MAX.. => format!("{MISSED_COUNTED_MAX} or more scheduled times"),
             _ => format!("{omitted} scheduled times"),
         };
-        let rest = if start.is_some() { "the latest time runs now" } else { "`missed_fires` is `skip`" };
+        let rest = if start.is_some() { "the latest time runs now" } else { "none is made up for" };
         omit(
             state,
             job,
@@ -156,6 +163,9 @@ pub(super) fn run(state: &mut State, key: &ServiceKey, name: &ServiceName, optio
         return refusal;
     } else if spec.forbids_manual {
         return refused(key, "it cannot be run by hand", "remove `manual: false` from its `triggers`".to_owned());
+    } else if name.as_str().contains('.') {
+        // It would be a host name on shared networks, and a run that starts later is not checked for that.
+        return refused(&sibling(key, name), "the name of a run cannot have dots", "choose another".to_owned());
     } else if one_off::is_name_taken(state, &sibling(key, name)) {
         return refused(&sibling(key, name), "the name is taken", "choose another".to_owned());
     }
@@ -184,9 +194,37 @@ pub(super) fn cancel(state: &mut State, key: &ServiceKey) -> Option<Outcome> {
     Some(done(state, active.is_some()))
 }
 
+/// A restored cluster has found a run on a node. As an ordinary service it would join the release, and run again.
+pub(super) fn adopt_run(state: &mut State, key: &ServiceKey) {
+    let of_job = |service: &Arc<Service>| service.spec.container.labels.get(label::JOB)?.parse().ok();
+    let Some(job) = state.service(key).and_then(of_job).map(|name| sibling(key, &name)) else { return };
+    Arc::make_mut(&mut state.services[key]).lifecycle =
+        Lifecycle::OneOff { placed: true, keep_ms: CONTAINER_KEPT_MAX_MS };
+    let Some(job) = state.job(&job).and(state.service(&job)).cloned() else { return };
+    record(state, &job).runs.retain(|run| run.name != key.service);
+    add(state, &job, Some(key.service.clone()), RunOrder::default());
+    let last = record(state, &job).runs.len() - 1;
+    enter(state, &job, last, RunState::Starting);
+}
+
+/// What was due or waiting in the backup may have run since, so none of it starts.
+pub(super) fn resume_after_restore(state: &mut State) {
+    for job in Vec::from_iter(state.jobs().filter_map(|(key, _)| state.service(key).cloned())) {
+        let known = record(state, &job);
+        (known.next, known.armed_for) = (None, String::new());
+        arm(state, &job);
+        for (at, run) in record(state, &job).runs.clone().iter().enumerate() {
+            if run.state.is_active() && runs::task(state, &job.key, run).is_none() {
+                end(state, &job, at, RunState::Lost, "the cluster was restored, so its outcome is unknown");
+                remove_container(state, &job.key, run);
+            }
+        }
+    }
+}
+
 /// Adds a run, and one of each idle job that it depends on.
 fn request(state: &mut State, job: &Service, name: Option<ServiceName>, order: RunOrder) {
-    add(state, job, name, order);
+    add(state, job, name, RunOrder { batch: state.revision, ..order });
     for key in job.spec.depends_on.keys().map(|name| sibling(&job.key, name)) {
         let idle = state.job(&key).filter(|record| record.active().next().is_none()).and(state.service(&key));
         let may_run =
@@ -216,6 +254,8 @@ fn add(state: &mut State, job: &Service, name: Option<ServiceName>, order: RunOr
         finished_at: None,
         exit_code: None,
         is_overdue: false,
+        is_retried: false,
+        timeout_ms: None,
     };
     record(state, job).runs.push(run);
 }
@@ -257,6 +297,7 @@ fn start(state: &mut State, job: &Service, at: usize, run: &JobRun) {
     // Unlike a copy of a service, a run has nobody to take these from.
     let made = Arc::make_mut(&mut spec.container);
     (made.hostname, made.mac_address) = (container.hostname.clone(), container.mac_address.clone());
+    made.labels.insert(label::JOB.to_owned(), job.key.service.to_string());
     spec.failover = job.spec.failover;
     let on = |node: NodeId| Constraint { attribute: "node.id".to_owned(), equal: true, value: node.to_string() };
     spec.placement.constraints.extend(run.order.only_on.map(on));
@@ -267,6 +308,9 @@ fn start(state: &mut State, job: &Service, at: usize, run: &JobRun) {
 
 fn enter(state: &mut State, job: &Service, at: usize, next: RunState) {
     let mut run = JobRun { state: next, since: state.clock, ..record(state, job).runs[at].clone() };
+    if next == RunState::Starting {
+        run.timeout_ms = job.spec.job.as_ref().and_then(|spec| spec.timeout_ms);
+    }
     if let Some(task) = runs::task(state, &job.key, &run) {
         (run.node, run.started_at, run.exit_code) = (Some(task.node), task.status.started_at, task.status.exit_code);
         run.finished_at = task.status.finished_at;
@@ -287,6 +331,7 @@ fn end(state: &mut State, job: &Service, at: usize, how: RunState, cause: &str) 
     let is_attached = order.options.as_ref().is_some_and(|options| options.attach);
     let has_retries = job.spec.job.as_ref().is_some_and(|spec| order.retry <= spec.retries);
     if matches!(how, RunState::Failed | RunState::TimedOut) && had_service && has_retries && !is_attached {
+        record(state, job).runs[at].is_retried = true;
         add(state, job, None, order);
     }
 }
@@ -303,7 +348,8 @@ fn trim(state: &mut State, job: &Service) {
     all.reverse();
     all.retain(|run| {
         let node = run.order.only_on.filter(|_| nodes.contains(&run.order.only_on));
-        let count = counts.entry((node, run.state == RunState::Succeeded, run.is_omitted())).or_insert(0);
+        let count =
+            counts.entry((node, run.state == RunState::Succeeded, run.has_failed(), run.is_omitted())).or_insert(0);
         *count += usize::from(!run.state.is_active());
         let most = if node.is_some() { 1 } else { RUNS_KEPT };
         *count <= most || run.state.is_active() || runs::service(state, &job.key, run).is_some()

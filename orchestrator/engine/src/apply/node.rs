@@ -98,10 +98,8 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         let why = format!("a fenced task may still run on {name}; try again in {}", span(end.since_ms(state.clock)));
         return Outcome::Rejected(Rejection::WrongState(why));
     }
-    for volume in state.volumes().filter(|volume| volume.key.node == id) {
-        if let Some(why) = crate::copies::standby::would_be_wasted(state, volume) {
-            return Outcome::Rejected(Rejection::WrongState(format!("volume {} {why}", volume.key.title())));
-        }
+    if let Some(why) = crate::copies::standby::needs_node(state, id) {
+        return Outcome::Rejected(Rejection::WrongState(why));
     }
     for task in tasks {
         state.remove_task(task);

@@ -56,8 +56,10 @@ fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool
     let before = present.spec();
     for (name, service) in &before.services {
         if !whole.services.contains_key(name) {
+            let is_scheduled = service.job.as_ref().is_some_and(|job| !job.schedules.is_empty());
+            let (what, stays) = if is_scheduled { ("job", "still runs on its schedule") } else { ("service", "stays") };
             notices.push(format!(
-                "service `{name}` is not in the file any more and stays; `ctl apply --prune` removes it"
+                "{what} `{name}` is not in the file any more and {stays}; `ctl apply --prune` removes it"
             ));
             for (key, volume) in volumes_used(service, &before.volumes) {
                 let policy = before.copies.get(&key).filter(|_| !whole.volumes.contains_key(&key));

@@ -70,7 +70,7 @@ fn last_good(state: &State, present: &Service) -> Option<Arc<Earlier>> {
     match &present.rollout {
         Some(rollout) if rollout.is_done() => own(),
         Some(Rollout { from: Some(from), .. }) => Some(from.clone()),
-        _ if is_proven() => own(),
+        _ if present.spec.job.is_some() || is_proven() => own(),
         _ => None,
     }
 }

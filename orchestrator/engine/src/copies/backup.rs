@@ -76,14 +76,13 @@ fn next(cron: &Cron, log: &CopyLog, since: Wall, wall: Wall) -> Option<Wall> {
     Schedule::parse(&cron.expression, &cron.timezone).ok()?.next_after(last.0).map(Wall)
 }
 
-/// A backup that has failed is tried again, also if it was started by hand.
-pub(super) fn is_due(log: &CopyLog, due: Option<Wall>, now: Time, wall: Wall) -> bool {
-    due.is_some_and(|due| match &log.failure {
-        Some(failure) => {
-            now.since_ms(failure.at) >= (RETRY_MS[0] << failure.in_a_row.saturating_sub(1).min(16)).min(RETRY_MS[1])
-        }
-        None => due <= wall,
-    })
+/// A backup that has failed is tried again after a delay, or at the next scheduled time if that comes first.
+pub(super) fn is_due(log: &CopyLog, cron: &Cron, due: Option<Wall>, now: Time, wall: Wall) -> bool {
+    let Some(failure) = &log.failure else { return due.is_some_and(|due| due <= wall) };
+    let waited_ms = now.since_ms(failure.at);
+    let delay_ms = (RETRY_MS[0] << failure.in_a_row.saturating_sub(1).min(16)).min(RETRY_MS[1]);
+    let failed_at = Wall(wall.0.saturating_sub(waited_ms));
+    waited_ms >= delay_ms || next(cron, &CopyLog::default(), failed_at, wall).is_some_and(|time| time <= wall)
 }
 
 /// The target, if the project may use it.

@@ -167,6 +167,16 @@ impl Group {
         })
     }
 
+    pub fn check_stoppable(&self, state: &State) -> Result<(), String> {
+        if state.is_engine_down(self.node()) && !self.0.iter().all(|volume| state.is_volume_at_rest(volume)) {
+            let (title, host) = (self.title(), state.node_name(self.node()));
+            return Err(format!(
+                "a container still runs with {title}, and Docker on {host} does not answer; restart Docker, or power that host off"
+            ));
+        }
+        Ok(())
+    }
+
     pub fn can_follow(&self, state: &State, to: NodeId) -> Result<(), String> {
         self.0.iter().try_for_each(|volume| moves::can_follow(state, volume, to))
     }

@@ -57,7 +57,8 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
     work.extend(unwanted.map(|volume| Work::DropStandby(Group::of_one(volume))));
     for (group, policy) in backup::all(state) {
         let mut volumes = group.volumes().iter();
-        let is_due = volumes.any(|v| backup::is_due(&v.backups, backup::due(state, v, &policy, wall), now, wall));
+        let is_due = volumes
+            .any(|v| backup::is_due(&v.backups, &policy.schedule, backup::due(state, v, &policy, wall), now, wall));
         if is_due
             && group
                 .check_readable(state)
@@ -67,8 +68,11 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
             work.push(Work::Backup(group, policy));
         }
     }
-    let targets =
-        state.backup_targets().filter(|(_, t)| backup::is_due(&t.state_backups, backup::state_due(t, wall), now, wall));
+    let targets = state.backup_targets().filter(|(_, t)| {
+        t.state_schedule
+            .iter()
+            .any(|cron| backup::is_due(&t.state_backups, cron, backup::state_due(t, wall), now, wall))
+    });
     work.extend(targets.map(|(name, _)| Work::SaveState(name.clone())));
     work
 }

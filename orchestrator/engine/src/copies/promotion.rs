@@ -23,10 +23,12 @@ pub struct Promotion {
 
 pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
     let title = volume.key.title();
-    let mirror = volume.standby.mirror().ok_or_else(|| format!("volume {title} has no standby copy"))?;
+    let mirror = volume.standby.mirror().filter(|mirror| state.node(mirror.node).is_some());
+    let mirror = mirror.ok_or_else(|| format!("volume {title} has no standby copy"))?;
     let members = state.volumes_in(&volume.key.project).filter(|v| v.is_live() && v.standby.mirror() == Some(mirror));
     let group = Group::of(members.map(|v| &**v)).ok_or_else(|| format!("volume {title} has been given up"))?;
     let host = state.node_name(mirror.node);
+    group.check_stoppable(state)?;
     if !group.volumes().iter().any(|volume| state.is_volume_lost(volume)) {
         return Err(format!("volume {title} is not lost; `ctl volume move {title} --to {host}` loses no data"));
     } else if !state.is_node_up(mirror.node) {

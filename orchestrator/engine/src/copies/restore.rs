@@ -4,6 +4,8 @@ use proto_model::id::{NodeId, ProjectName};
 
 use super::backup::check_node;
 use super::group::{Group, takes_copies};
+use super::standby::would_be_wasted;
+use crate::model::Volume;
 use crate::state::State;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,15 +35,22 @@ pub fn destination(
     }
     let records = names.iter().flat_map(|name| state.copies(project, name));
     let live = Vec::from_iter(records.filter(|volume| volume.is_live()).map(|volume| &**volume));
+    // With both nodes lost, the standby copy is neither of use nor in danger: it stays with the abandoned record.
+    let is_at_hand = |volume: &Volume| volume.standby.mirror().is_some_and(|mirror| state.is_node_up(mirror.node));
+    for volume in live.iter().filter(|v| state.is_volume_lost(v) && (state.is_node_up(v.key.node) || is_at_hand(v))) {
+        would_be_wasted(state, volume).map_or(Ok(()), |why| Err(format!("volume {} {why}", volume.key.title())))?;
+    }
     let replaced = Group::of(live.iter().copied());
     if replaced.is_none() && !live.is_empty() {
         return Err("these volumes are on several nodes now; restore them one by one, or with --as".to_owned());
     }
+    replaced.iter().try_for_each(|group| group.check_stoppable(state))?;
+    let works = |node: NodeId| state.is_node_up(node) && !state.is_engine_down(node);
     let check = |node: NodeId| {
         let ready = state.node(node).filter(|node| node.is_up());
         check_node(ready.ok_or_else(|| format!("{} cannot be reached", state.node_name(node)))?, location)?;
         let Some(group) = replaced.as_ref().filter(|group| group.node() != node) else { return Ok(()) };
-        match group.left_behind(state).filter(|_| state.is_node_up(group.node())) {
+        match group.left_behind(state).filter(|_| works(group.node())) {
             Some(what) => Err(format!("{what}; move both with `ctl volume move`, and then restore without --to")),
             None => group.can_follow(state, node),
         }
@@ -57,7 +66,7 @@ pub fn destination(
             state.tasks_on(*node).count(),
         )
     };
-    let present = replaced.as_ref().map(Group::node).filter(|node| state.is_node_up(*node));
+    let present = replaced.as_ref().map(Group::node).filter(|node| works(*node));
     let best = || state.nodes().filter(|node| takes_copies(node)).map(|node| node.info.id).min_by_key(rank);
     let node = asked.or(present).or_else(best).ok_or("no node is ready")?;
     check(node)?;

@@ -14,10 +14,12 @@ const FIRST_RETRY_MS: u64 = 5_000;
 /// The node to copy to, if it is time.
 pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option<NodeId> {
     let every_ms = group.volumes().iter().filter_map(|v| Some(state.copy_policy(v)?.standby?.every_ms)).min()?;
+    let must_move =
+        |log: &CopyLog| log.mirror().is_some_and(|mirror| state.node(mirror.node).is_none_or(|node| node.draining));
     let is_due = |log: &CopyLog| match (&log.failure, &log.last_good) {
         (Some(failure), _) if failure.in_a_row == 1 => now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS),
         (Some(failure), _) => now.since_ms(failure.at) >= every_ms,
-        (None, copy) => copy.as_ref().is_none_or(|copy| copy.age_ms(now, wall) >= every_ms),
+        (None, copy) => must_move(log) || copy.as_ref().is_none_or(|copy| copy.age_ms(now, wall) >= every_ms),
     };
     // A node that only restarts is not worth a whole new copy.
     let away_since = group.first().standby.mirror().and_then(|mirror| state.node(mirror.node)?.down_since());
@@ -38,6 +40,12 @@ pub fn choose_node(state: &State, group: &Group) -> Result<NodeId, String> {
         let load = state.volumes().filter(|v| v.is_live() && (v.key.node == *node || has_copy(v, *node))).count();
         (!group.volumes().iter().any(|volume| has_copy(volume, *node)), load)
     });
+    // The first choice may be too small for the volume.
+    let log = &group.first().standby;
+    let failures =
+        log.failure.as_ref().filter(|_| log.last_good.is_none()).map_or(0, |failure| failure.in_a_row as usize);
+    let turn = failures.checked_rem(others.len()).unwrap_or(0);
+    others.rotate_left(turn);
     let best = others.iter().find(|node| group.can_follow(state, **node).is_ok()).or(others.first());
     best.copied().ok_or_else(|| "no other node is ready to take a copy".to_owned())
 }
@@ -56,11 +64,24 @@ pub(crate) fn is_unwanted(state: &State, volume: &Volume) -> bool {
 
 /// The refusal for giving a volume up while its standby copy could take over.
 pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> {
-    let mirror = volume.standby.mirror().filter(|mirror| is_wanted(state, volume) && state.is_node_up(mirror.node))?;
+    let mirror =
+        volume.standby.mirror().filter(|mirror| is_wanted(state, volume) && state.node(mirror.node).is_some())?;
     let (title, host) = (volume.key.title(), state.node_name(mirror.node));
+    let when = if state.is_node_up(mirror.node) { "" } else { " once that is back" };
     let command =
         if state.is_volume_lost(volume) { format!("promote {title}") } else { format!("move {title} --to {host}") };
     Some(format!(
-        "has a standby copy on {host}; run `ctl volume {command}`, or apply the file without `standby` to give that copy up too"
+        "has a standby copy on {host}; run `ctl volume {command}`{when}, or apply the file without `standby` to give that copy up too"
     ))
+}
+
+/// Why removing a node would give up data that a standby copy could save.
+pub(crate) fn needs_node(state: &State, node: NodeId) -> Option<String> {
+    let has_only_copy = |volume: &Volume| {
+        state.is_node_up(node)
+            && state.is_volume_lost(volume)
+            && volume.standby.mirror().is_some_and(|mirror| mirror.node == node)
+    };
+    let mut concerned = state.volumes().filter(|volume| volume.key.node == node || has_only_copy(volume));
+    concerned.find_map(|volume| Some(format!("volume {} {}", volume.key.title(), would_be_wasted(state, volume)?)))
 }

@@ -130,6 +130,12 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
         if let Some(way_out) = way_out(state, volume, wall) {
             told.next =
                 format!("it waits for volume `{}` on {}; {way_out}", volume.key.name, state.node_name(volume.key.node));
+            if state.is_engine_down(volume.key.node) {
+                told.next = format!(
+                    "{}; if Docker does not come back, {way_out}",
+                    super::lost::start_docker(&state.node_name(volume.key.node))
+                );
+            }
             continue;
         }
         for kind in [CopyKind::Standby, CopyKind::Backup] {

@@ -25,10 +25,7 @@ pub(super) fn trouble<'a>(state: &'a State, job: &Service) -> Option<(AlertKind,
     let (all, nodes) = (&state.job(&job.key).filter(|_| job.is_active())?.runs, nodes_of_runs(state, job));
     let is_open = |(at, run): &(usize, &JobRun)| {
         let mut later = all[at + 1..].iter().filter(|later| later.competes_with(&run.order));
-        let settles = |later: &JobRun| {
-            later.state == RunState::Succeeded
-                || later.order.retry > run.order.retry && later.order.scheduled == run.order.scheduled
-        };
+        let settles = |later: &JobRun| later.state == RunState::Succeeded;
         (run.order.only_on.is_none() || nodes.contains(&run.order.only_on)) && !later.any(settles)
     };
     let newest = |kind, is_it: fn(&JobRun) -> bool| {

@@ -43,7 +43,7 @@ pub fn next_look_ms(state: &State, wall: Wall) -> Option<u64> {
     const WHILE_ACTIVE_MS: u64 = 500;
     let looks = state.jobs().map(|(key, record)| {
         let is_busy = record.runs.iter().any(|run| run.state.is_active() || runs::service(state, key, run).is_some());
-        let next = state.service(key).and_then(|job| timetable::next(job, record)).filter(|_| !state.is_paused());
+        let next = record.next.filter(|_| !state.is_paused());
         let limit = if is_busy { WHILE_ACTIVE_MS } else { AT_LEAST_EVERY_MS };
         next.map_or(limit, |next| next.0.saturating_sub(wall.0).min(limit))
     });

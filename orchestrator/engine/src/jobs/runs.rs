@@ -22,6 +22,9 @@ pub const START_WITHIN_MS: u64 = 3_000_000;
 pub const NODE_AWAITED_MS: u64 = 300_000;
 /// Time for `ctl run` to see the exit.
 const CONTAINER_KEPT_MS: u64 = 5_000;
+const ATTACH_AWAITED_MS: u64 = 60_000;
+/// The exit code after Ctrl-C.
+const INTERRUPTED: i32 = 130;
 const START_ATTEMPTS: u32 = 3;
 /// The delay of a retry doubles from the first to the last.
 const RETRY_MS: [u64; 2] = [5_000, 240_000];
@@ -67,8 +70,8 @@ pub fn transition(state: &State, job: &Service, run: &JobRun, now: Time) -> Opti
         RunState::Waiting => match obstacle(state, job, run, now) {
             None => Some(Transition::Start),
             Some(Obstacle::Final(why)) => Some(Transition::End(RunState::Failed, why)),
-            Some(Obstacle::Job(_)) => None,
-            Some(Obstacle::EarlierRun(_)) if run.is_overdue => None,
+
+            Some(Obstacle::EarlierRun(_) | Obstacle::Job(_)) if run.is_overdue => None,
             Some(_) => if_late(state, job, run, now),
         },
         RunState::Starting | RunState::Running => match (own, task(state, &job.key, run)) {
@@ -86,12 +89,15 @@ pub fn transition(state: &State, job: &Service, run: &JobRun, now: Time) -> Opti
 
 fn of_task(state: &State, job: &Service, run: &JobRun, task: &Task, now: Time) -> Option<Transition> {
     let end = |state, cause| Some(Transition::End(state, cause));
-    let timeout_ms = job.spec.job.as_ref().and_then(|spec| spec.timeout_ms);
+    let is_attached = run.order.options.as_ref().is_some_and(|options| options.attach);
     let away_since = state.node(task.node).and_then(|node| node.down_since());
     match task.status.phase {
         Phase::Exited if task.is_wanted() && task.is_complete() => end(RunState::Succeeded, String::new()),
         Phase::Exited if task.is_wanted() && task.status.exit_code.is_none() => {
             end(RunState::Lost, describe_exit(&task.status))
+        }
+        Phase::Exited if is_attached && task.status.exit_code == Some(INTERRUPTED) => {
+            end(RunState::Cancelled, "an operator interrupted it".to_owned())
         }
         Phase::Exited if task.is_wanted() => end(RunState::Failed, describe_exit(&task.status)),
         _ if task.fenced_off
@@ -103,12 +109,18 @@ fn of_task(state: &State, job: &Service, run: &JobRun, task: &Task, now: Time) -
         _ if !task.is_wanted() => {
             end(RunState::Failed, "it was stopped, because its volume was copied or replaced".to_owned())
         }
-        Phase::Failed if task.status.failures_in_a_row >= START_ATTEMPTS || task.status.retry_at.is_none() => {
+        // `ctl run` gives up at the first failure.
+        Phase::Failed
+            if is_attached || task.status.failures_in_a_row >= START_ATTEMPTS || task.status.retry_at.is_none() =>
+        {
             end(RunState::Failed, format!("it could not start: {}", task.status.message))
+        }
+        Phase::Starting if is_attached && now.since_ms(task.phase_since) >= ATTACH_AWAITED_MS => {
+            end(RunState::Cancelled, "the `ctl run` that started it has not attached".to_owned())
         }
         Phase::Running if run.state == RunState::Starting => Some(Transition::Running),
         Phase::Running => {
-            let limit_ms = timeout_ms.filter(|limit_ms| now.since_ms(run.since) >= *limit_ms)?;
+            let limit_ms = run.timeout_ms.filter(|limit_ms| now.since_ms(run.since) >= *limit_ms)?;
             end(RunState::TimedOut, format!("it was stopped after its timeout of {}", span(limit_ms)))
         }
         _ => if_late(state, job, run, now),
@@ -165,13 +177,14 @@ fn obstacle(state: &State, job: &Service, run: &JobRun, now: Time) -> Option<Obs
         return Some(Obstacle::Final("a service has taken its name".to_owned()));
     }
     let is_crowded = || has_too_many_one_offs(state, &job.key.project);
-    let unmet = job.spec.depends_on.iter().find_map(|(name, how)| of_dependency(state, sibling(&job.key, name), *how));
+    let unmet =
+        job.spec.depends_on.iter().find_map(|(name, how)| of_dependency(state, run, sibling(&job.key, name), *how));
     unmet.or_else(|| {
         is_crowded().then(|| Obstacle::Passing(format!("the project has {ONE_OFFS_MAX} one-off containers")))
     })
 }
 
-fn of_dependency(state: &State, key: ServiceKey, how: Dependency) -> Option<Obstacle> {
+fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) -> Option<Obstacle> {
     let name = &key.service;
     let Some(target) = state.service(&key).filter(|target| target.is_active()) else {
         return how.required.then(|| Obstacle::Passing(format!("it waits for `{name}`, which is stopped")));
@@ -186,11 +199,16 @@ fn of_dependency(state: &State, key: ServiceKey, how: Dependency) -> Option<Obst
         let is_met = is_there && is_condition_met(state, target, how.condition);
         return (!is_met).then(|| Obstacle::Passing(format!("it waits for `{name}` to be {condition}")));
     };
-    if record.active().next().is_some() {
+    // Only what had been requested by then is waited for, because a busy job may never be idle.
+    let counting = || record.runs.iter().filter(|other| !other.is_omitted() && !other.is_retried);
+    let batch = |batch| counting().filter(move |other| other.order.batch == batch);
+    let batches = || counting().map(|other| other.order.batch);
+    let awaited = batches().filter(|other| *other <= run.order.batch).max().unwrap_or_default();
+    if batch(awaited).any(|other| other.state.is_active()) {
         return Some(Obstacle::Job(name.clone()));
     }
     let has_succeeded =
-        record.runs.iter().rfind(|run| !run.is_omitted()).is_some_and(|run| run.state == RunState::Succeeded);
+        batches().any(|one| one >= awaited && batch(one).all(|other| other.state == RunState::Succeeded));
     (how.required && !has_succeeded)
         .then(|| Obstacle::Final(format!("it depends on the job `{name}`, which has not succeeded")))
 }

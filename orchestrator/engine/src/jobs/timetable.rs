@@ -28,17 +28,22 @@ pub(crate) fn basis(state: &State, job: &Service) -> String {
 
 /// The next scheduled time, which may have passed. `None` also for a stopped job.
 pub fn next(job: &Service, record: &JobRecord) -> Option<Wall> {
-    Timetable::of(job, record).after(record.cursor).map(|(time, _)| time)
+    record.next.or_else(|| Timetable::of(job, record).after(record.cursor).map(|(time, _)| time))
 }
 
 pub(super) fn step(job: &Service, record: &JobRecord, wall: Wall) -> Option<JobStep> {
-    let (table, after) = (Timetable::of(job, record), record.cursor);
-    if !table.schedules.is_empty() && wall.0.saturating_add(SKEW_MS) < after.0 {
-        return Some(JobStep::Rewind);
+    let after = record.cursor;
+    match record.next {
+        Some(_) if wall.0.saturating_add(SKEW_MS) < after.0 => return Some(JobStep::Rewind),
+        Some(next) if wall < next => return None,
+        _ => {}
     }
-    let (due, schedule) = table.latest(wall)?;
+    let table = Timetable::of(job, record);
+    let Some((due, schedule)) = table.latest(wall) else {
+        return table.after(after).map(|(next, _)| JobStep::Await { after, next });
+    };
     let missed = table.times(after).take_while(|time| *time < due).take(MISSED_COUNTED_MAX as usize).count() as u32;
-    let is_dropped = schedule.skips_missed && wall.0 - due.0 > LATE_MS;
+    let is_dropped = wall.0 - due.0 > LATE_MS && !table.makes_up_for(due, wall);
     Some(JobStep::Fire { after, due, missed, start: (!is_dropped).then_some(schedule.concurrency) })
 }
 
@@ -59,6 +64,14 @@ impl<'a> Timetable<'a> {
                 None => return Some(next),
             }
         }
+    }
+
+    /// A clock that was wrong for a while passes old times again: from before the job existed, or before its last run.
+    fn makes_up_for(&self, due: Wall, wall: Wall) -> bool {
+        let JobRecord { armed_at, cursor, fired, .. } = self.record;
+        let is_old = due <= *armed_at || fired.iter().any(|(_, last)| (due..=wall).contains(last));
+        let mut wanting = self.schedules.iter().filter(|(_, written)| !written.skips_missed);
+        !is_old && wanting.any(|(schedule, _)| schedule.next_after(cursor.0).is_some_and(|time| time <= wall.0))
     }
 
     fn times(&self, after: Wall) -> impl Iterator<Item = Wall> {

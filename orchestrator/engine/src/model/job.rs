@@ -1,7 +1,7 @@
 //! What the cluster remembers of a job: how far its schedule has got, and its runs.
 
 use proto_model::id::{NodeId, ServiceName};
-use proto_model::revision::{Time, Wall};
+use proto_model::revision::{Revision, Time, Wall};
 use proto_model::spec::Concurrency;
 use proto_model::states::RunState;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,9 @@ use super::lifecycle::RunOptions;
 pub struct JobRecord {
     /// A hash of what the schedule depends on. When that changes, the schedule begins anew.
     pub armed_for: String,
+    pub armed_at: Wall,
+    /// The first time after the cursor, once the leader has worked it out. Until it comes, the job costs nothing.
+    pub next: Option<Wall>,
     /// The scheduled times up to this one are dealt with. It goes back if the clock does.
     pub cursor: Wall,
     /// Sorted, closed ranges that contain every time which has ever started a run. No time within them fires again.
@@ -41,12 +44,18 @@ pub struct JobRun {
     pub node: Option<NodeId>,
     /// It has been reported for not starting in time.
     pub is_overdue: bool,
+    /// It has failed, and another attempt has taken its place.
+    pub is_retried: bool,
+    /// That of the release in which it started.
+    pub timeout_ms: Option<u64>,
 }
 
 /// What a run was asked for with. Its retries inherit that.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RunOrder {
+    /// The revision of the request. The runs on several nodes have the same.
+    pub batch: Revision,
     /// `None` if it was started by hand or as a dependency.
     pub scheduled: Option<Wall>,
     pub concurrency: Concurrency,
@@ -71,6 +80,8 @@ pub enum JobStep {
         /// `None` if `due` is missed too.
         start: Option<Concurrency>,
     },
+    /// Sets `JobRecord::next`, on the same condition.
+    Await { after: Wall, next: Wall },
     /// The clock was set back.
     Rewind,
     /// Runs have started, ended or waited long enough.
@@ -94,8 +105,9 @@ impl JobRun {
         matches!(self.state, RunState::Skipped | RunState::Missed)
     }
 
+    /// For good: no retry follows.
     pub fn has_failed(&self) -> bool {
-        matches!(self.state, RunState::Failed | RunState::TimedOut | RunState::Lost)
+        !self.is_retried && matches!(self.state, RunState::Failed | RunState::TimedOut | RunState::Lost)
     }
 
     /// Whether it keeps a later run with this order from starting.

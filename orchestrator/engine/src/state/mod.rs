@@ -438,6 +438,9 @@ impl State {
     }
 
     pub(crate) fn record(&mut self, subject: String, kind: &str, message: String) {
+        if self.is_routine_of_run(&subject, kind) {
+            return;
+        }
         self.events_made += 1;
         if self.events.len() >= proto_model::limits::EVENTS_KEPT {
             self.events.pop_front();

@@ -1,7 +1,8 @@
 //! Queries on jobs, backup targets and the copies of volumes.
 
-use proto_model::id::ServiceKey;
+use proto_model::id::{NodeId, ServiceKey};
 use proto_model::spec::CopyPolicy;
+use proto_model::task_state::{Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::State;
@@ -20,8 +21,28 @@ impl State {
 
     /// The run of this name, with the key of its job.
     pub fn job_run(&self, run: &ServiceKey) -> Option<(&ServiceKey, &JobRun)> {
-        let mut own = self.jobs().filter(|(job, _)| job.project == run.project);
+        let first = ServiceKey { project: run.project.clone(), service: super::lowest_service() };
+        let mut own = self.jobs.range(first..).take_while(|(job, _)| job.project == run.project);
         own.find_map(|(job, record)| Some((job, record.runs.iter().find(|known| known.name == run.service)?)))
+    }
+
+    /// Whether an event only repeats what the job's own say. A job for each minute would push all other events out.
+    pub(super) fn is_routine_of_run(&self, subject: &str, kind: &str) -> bool {
+        const ROUTINE: [&str; 8] = [
+            "service-created",
+            "task-created",
+            "task-running",
+            "task-exited",
+            "service-removing",
+            "task-stopping",
+            "task-stopped",
+            "service-removed",
+        ];
+        let run = || {
+            let (project, name) = subject.strip_suffix(".1").unwrap_or(subject).split_once('/')?;
+            self.job_run(&ServiceKey { project: project.parse().ok()?, service: name.parse().ok()? })
+        };
+        !self.jobs.is_empty() && ROUTINE.contains(&kind) && run().is_some()
     }
 
     pub fn backup_targets(&self) -> impl Iterator<Item = (&String, &Arc<BackupTarget>)> {
@@ -47,13 +68,23 @@ impl State {
         set.volumes.iter().map(record).collect()
     }
 
-    /// Whether the volume's data cannot be reached where it was.
+    /// Whether the volume's data cannot be reached where it was. A failed disk often takes only Docker with it.
     pub fn is_volume_lost(&self, volume: &Volume) -> bool {
-        !self.is_node_up(volume.key.node) || self.is_missing(volume)
+        !self.is_node_up(volume.key.node)
+            || self.is_missing(volume)
+            || self.is_engine_down(volume.key.node) && self.is_volume_at_rest(volume)
     }
 
     /// Whether no task on a node that is up can still write to the volume.
     pub fn is_volume_at_rest(&self, volume: &Volume) -> bool {
-        !self.is_node_up(volume.key.node) || self.tasks_using(volume).all(|task| task.is_complete())
+        let is_gone = |status: &TaskStatus| status.has_lost_process() || status.phase != Phase::Running;
+        !self.is_node_up(volume.key.node)
+            || self
+                .tasks_using(volume)
+                .all(|task| task.is_complete() || self.is_engine_down(task.node) && is_gone(&task.status))
+    }
+
+    pub fn is_engine_down(&self, node: NodeId) -> bool {
+        self.node(node).is_some_and(|node| node.is_up() && node.engine_down_since.is_some())
     }
 }

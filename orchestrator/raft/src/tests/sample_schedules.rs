@@ -40,7 +40,9 @@ pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
     accept(&mut state, &Command::ApplyPlan { plan });
     let (job, _) = state.jobs().next().expect("it has a job");
     let fire = JobStep::Fire { after: Wall(2_000), due: Wall(120_000), missed: 1, start: Some(Concurrency::Queue) };
-    let steps = [fire, JobStep::Rewind, JobStep::Advance].map(|step| (job.clone(), step)).into();
+    let steps = [fire, JobStep::Rewind, JobStep::Await { after: Wall(2_000), next: Wall(60_000) }, JobStep::Advance]
+        .map(|step| (job.clone(), step))
+        .into();
     let mut all = vec![("put-project-schedules-11", put), ("step-jobs-11", Command::StepJobs { steps })];
     all.extend(copies(&state).map(|(name, change)| (name, Command::ChangeCopies { change: Box::new(change) })));
     all.iter().for_each(|(_, command)| accept(&mut state, command));

@@ -48,6 +48,7 @@ pub(super) fn admit(
     problems.extend(schedules::check(&spec));
     if problems.is_empty() {
         notices.extend(copies::notices::of(state, &spec));
+        notices.extend(schedules::without_node(&spec, state));
     }
     if !wait_for_capacity {
         problems.extend(oversized(&spec, state));

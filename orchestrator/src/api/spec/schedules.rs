@@ -7,6 +7,8 @@ use proto::spec::{
 use proto::v1;
 use proto_schedule::Schedule;
 
+use crate::engine::State;
+use crate::engine::placement::filter::check_eligible;
 use crate::errors;
 
 pub(super) fn check(spec: &ProjectSpec) -> Vec<v1::FieldProblem> {
@@ -22,6 +24,13 @@ pub(super) fn check(spec: &ProjectSpec) -> Vec<v1::FieldProblem> {
         shared.map(|p| v1::FieldProblem { field: p.field, ..errors::problem("project.copies", &p.message, &p.hint) }),
     )
     .collect()
+}
+
+/// A service that fits no node fails its apply. A job would only fail at its time.
+pub(super) fn without_node(spec: &ProjectSpec, state: &State) -> Vec<String> {
+    let jobs = spec.services.iter().filter(|(_, service)| service.job.is_some());
+    let homeless = jobs.filter(|(_, job)| state.nodes().all(|node| check_eligible(job, node).is_err()));
+    homeless.map(|(name, _)| format!("no node meets the constraints of the job `{name}`, so it cannot run")).collect()
 }
 
 fn of_cron(cron: &Cron) -> Option<String> {

@@ -71,18 +71,15 @@ fn the_service_runs_and_the_copy_is_whole() {
     let standby = place(&next_copy(first, "standby"));
     let other = &cluster.hosts[standby];
     first.ok(&format!("ctl node drain h{}", 3 - primary - standby));
-    for full in [other, host] {
-        let filler = full.engine.fill();
-        eventually("the copy fails", || {
-            status(first, "standby")["problem"]
-                .as_str()
-                .is_some_and(|text| text.contains("space") || text.contains("no other node"))
-        });
-        until_writing(host);
-        whole_ledger(host, &seize_standby(other));
-        std::fs::remove_file(filler).expect("it is there");
-        next_copy(first, "standby");
-    }
+    let filler = other.engine.fill();
+    eventually("the copy fails", || status(first, "standby")["problem"].to_string().contains("space"));
+    until_writing(host);
+    whole_ledger(host, &seize_standby(other));
+    std::fs::remove_file(filler).expect("it is there");
+    // The sender needs no space for a few changes.
+    let (filler, written) = (host.engine.fill(), until_writing(host));
+    eventually("a later copy has arrived", || whole_ledger(host, &seize_standby(other)) > written);
+    std::fs::remove_file(filler).expect("it is there");
 
     // The nodes cannot connect to each other any more, so the data passes through the leader.
     other.net.sh("nft 'table ip wall { chain c { type filter hook input priority -9; ip saddr != { 10.88.0.0/24, 127.0.0.1 } tcp flags syn counter drop; }; }'");

@@ -36,6 +36,12 @@ volumes:
     )
 }
 
+/// Returns the notices. ctl sees no Docker, so that it does not upload the image which all hosts have.
+fn apply(host: &Host, volume: &str) -> String {
+    host.write("compose.yaml", &manifest(volume));
+    host.ok("DOCKER_HOST=unix://$PWD/none ctl apply 2>&1")
+}
+
 fn sql(host: &Host, query: &str) -> Result<String, String> {
     host.engine.attempt(&["exec", "p-db-1", "psql", "-Atc", query])
 }
@@ -70,13 +76,13 @@ fn every_copy_is_consistent_and_takes_over() {
     cluster.hosts.iter().for_each(|host| host.engine.load_image(IMAGE));
     let cluster = start_servers(cluster);
     let (first, scale) = (&cluster.hosts[0], amount("WHERRY_PGBENCH_SCALE", 1));
-    assert!(first.apply(&manifest("{}")).err.contains("holds a database and has no copy"));
+    assert!(apply(first, "{}").contains("holds a database and has no copy"));
     let primary = host_of(&cluster, "p-db-1");
     let (host, containers) = (&cluster.hosts[primary], cluster.hosts[primary].running_containers());
     host.ok(&format!("docker exec p-db-1 pgbench -qis {scale}"));
     start_load(host);
     let settings = format!("{{x-wherry: {{max_pause: 5s, standby: {{every: {}s, max_age: 2m}}}}}}", 3 + scale / 15);
-    assert!(first.apply(&manifest(&settings)).err.contains("also stops `db`"));
+    assert!(apply(first, &settings).contains("also stops `db`"));
 
     let (mut pauses, mut last, mut bytes) = (Vec::new(), 0, 0);
     while (pauses.len() as u64) < amount("WHERRY_COPIES", 2) {
@@ -85,8 +91,8 @@ fn every_copy_is_consistent_and_takes_over() {
         assert!(found >= last, "a copy went back from {last} to {found} transactions");
         pauses.extend((found > last).then(|| Duration::from_millis(copy["pause_ms"].as_u64().expect("a number"))));
         (last, bytes) = (found, copy["bytes"].as_u64().expect("a number"));
-        let load = host.ok("docker top p-db-1 | grep -c ' pgbench'; docker exec p-db-1 cat /tmp/load");
-        assert!(load.starts_with('2') && !load.contains("error"), "a request has failed: {load}");
+        let load = host.ok("docker top p-db-1 | grep -v while | grep -c pgbench; docker exec p-db-1 cat /tmp/load");
+        assert!(load.starts_with('1') && !load.contains("error"), "a request has failed: {load}");
     }
     assert_eq!(host.running_containers(), containers);
     assert!(!first.ok("ctl events").contains("unhealthy"));

@@ -59,6 +59,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     }
     adoption::waiting(&before).for_each(|node| mark_up(state, node));
     if recovery.is_paused() {
+        crate::apply::jobs::resume_after_restore(state);
         state.next_task += TASK_GAP;
         (recovery.resumed, recovery.first_task) = (Some(state.revision), state.next_task());
     }
@@ -85,8 +86,12 @@ fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {
         }
         return;
     }
+    let may_be_run = state.service(&assigned.service).is_none_or(|known| known.is_one_off());
     if state.service(&assigned.service).is_none() {
         state.services.insert(assigned.service.clone(), Arc::new(service::blank(state, assigned)));
+    }
+    if may_be_run && state.version >= crate::state::SCHEDULES {
+        crate::apply::jobs::adopt_run(state, &assigned.service);
     }
     let service = Service { volumes: assigned.volumes.clone(), ..(*state.services[&assigned.service]).clone() };
     let predecessor = state.tasks_in(&service.key, assigned.slot).next().map_or(TaskId(0), |task| task.id);

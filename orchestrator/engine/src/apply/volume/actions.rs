@@ -21,7 +21,12 @@ const LOCK_MS: u64 = 30_000;
 
 pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: VolumeAction) -> Outcome {
     let checked = match state.has_inventories() {
-        true => record(state, key, action).and_then(|volume| check(state, &volume, action).map(|()| volume)),
+        true => record(state, key, action).and_then(|volume| {
+            // An archive is about to be restored, and the next pass would copy it over the standby copy.
+            let is_replaced = action == VolumeAction::Lock && state.is_missing(&volume);
+            would_be_wasted(state, &volume).filter(|_| is_replaced).map_or(Ok(()), Err)?;
+            check(state, &volume, action).map(|()| volume)
+        }),
         false => by_key::check(state, key, action).map(|()| (*state.volumes[key]).clone()).map_err(str::to_owned),
     };
     let volume = match checked {
@@ -85,7 +90,12 @@ pub(super) fn check(state: &State, volume: &Volume, action: VolumeAction) -> Res
         Remove | ForceRemove => return check_removal(state, volume, action == ForceRemove),
         Unlock => return Ok(()),
         _ if volume.removing => "is being removed",
-        UseEmpty if let Some(why) = copies.iter().find_map(|copy| would_be_wasted(state, copy)) => return Err(why),
+        Use | UseEmpty
+            if (action == UseEmpty || state.is_missing(volume))
+                && let Some(why) = copies.iter().find_map(|copy| would_be_wasted(state, copy)) =>
+        {
+            return Err(why);
+        }
         Use | UseEmpty => return check_choice(state, volume, action == UseEmpty),
         Abandon if state.is_node_up(key.node) => "is not lost: its node answers",
         Abandon if let Some(why) = would_be_wasted(state, volume) => return Err(why),
@@ -188,6 +198,13 @@ fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), Strin
 
 fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     let (key, name) = (&chosen.key, &chosen.docker_name);
+    if state.copies(&key.project, name).iter().any(|copy| copy.backups.last_good.is_some())
+        && (empty || chosen.abandoned || state.is_missing(chosen))
+    {
+        // These are other data, whose snapshots must not push out those of the lost ones.
+        let uid = state.uid();
+        update(state, key, |volume| (volume.uid, volume.backups) = (uid, Box::default()));
+    }
     let others = state.copies(&key.project, name).into_iter().filter(|copy| copy.key != *key && copy.is_live());
     for other in others.map(|copy| copy.key.clone()).collect::<Vec<_>>() {
         abandon(state, &other);

@@ -193,7 +193,7 @@ pub(in crate::apply) fn forget_stale_primaries(state: &mut State, spec: &Project
 
 /// Data that no service names any more was the operator's to delete, as after `docker compose down`. If it is named
 /// again and is gone, it is created again, with a notice. A host path that had files is waited for instead, because its
-/// disk may only be unmounted.
+/// disk may only be unmounted, and so is a volume with a standby copy.
 fn release_leftovers(state: &mut State, spec: &ProjectSpec) -> Vec<String> {
     let mounts = spec.services.values().flat_map(|service| &service.container.mounts);
     let names: BTreeSet<String> = mounts.filter_map(|mount| name_of(&spec.name, mount, &spec.volumes)).collect();
@@ -202,7 +202,7 @@ fn release_leftovers(state: &mut State, spec: &ProjectSpec) -> Vec<String> {
         None => names.contains(&volume.docker_name),
     };
     let leftovers = state.volumes_in(&spec.name).filter(|v| is_named_again(v) && (v.is_path() || state.is_missing(v)));
-    let leftovers = leftovers.filter(|v| !v.removing && v.directory_id == 0);
+    let leftovers = leftovers.filter(|v| !v.removing && v.directory_id == 0 && v.standby.mirror().is_none());
     let leftovers = leftovers.filter(|v| !state.is_volume_used(v) && state.service_naming(v).is_none());
     let mut notices = Vec::new();
     for volume in leftovers.cloned().collect::<Vec<_>>() {
