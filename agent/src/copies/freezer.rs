@@ -215,6 +215,36 @@ mod tests {
         }
     }
 
+    /// The Docker tests meet only the version of cgroups that the machine's engine uses.
+    #[test]
+    fn a_real_cgroup_v2_stops_its_process_until_the_guard_thaws_it() {
+        let mounts = fs::read_to_string("/proc/mounts").unwrap();
+        let root = mounts
+            .lines()
+            .find(|line| line.contains(" cgroup2 "))
+            .expect("cgroup2 is mounted")
+            .split(' ')
+            .nth(1)
+            .unwrap();
+        let (dir, group) =
+            (tempfile::tempdir().unwrap(), Path::new(root).join(format!("wherry-test-{}", std::process::id())));
+        fs::create_dir(&group).unwrap();
+        let mut cat = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+        let frozen = fs::write(group.join("cgroup.procs"), cat.id().to_string())
+            .and_then(|()| Frozen::freeze(vec![Freezer(group.join(V2_FILE))], LONG, dir.path()));
+        // Without its input it would exit now.
+        drop(cat.stdin.take());
+        std::thread::sleep(Duration::from_millis(200));
+        let has_held = frozen.as_ref().is_ok_and(Frozen::holds) && cat.try_wait().unwrap().is_none();
+        let frozen = frozen.map(|mut frozen| {
+            drop(frozen.guard.stdin.take());
+            frozen
+        });
+        cat.wait().unwrap();
+        fs::remove_dir(&group).unwrap();
+        assert!(has_held, "{frozen:?}");
+    }
+
     #[test]
     fn the_next_agent_thaws_what_is_left() {
         let dir = tempfile::tempdir().unwrap();

@@ -81,11 +81,16 @@ fn the_service_runs_and_the_copy_is_whole() {
     eventually("a later copy has arrived", || whole_ledger(host, &seize_standby(other)) > written);
     std::fs::remove_file(filler).expect("it is there");
 
-    // The nodes cannot connect to each other any more, so the data passes through the leader.
-    other.net.sh("nft 'table ip wall { chain c { type filter hook input priority -9; ip saddr != { 10.88.0.0/24, 127.0.0.1 } tcp flags syn counter drop; }; }'");
+    // The data comes through the tunnel. When that is closed, it passes through the leader.
+    let from_tunnel = "nft add rule ip wall c ip saddr != '{ 10.88.0.0/24, 127.0.0.1 }' ip protocol tcp";
+    let has_counted = || !other.net.sh("nft list table ip wall").contains("packets 0 ");
+    other.net.sh("nft 'table ip wall { chain c { type filter hook input priority -9; }; }'");
+    other.net.sh(&format!("{from_tunnel} meta length gt 1000 counter"));
+    eventually("blocks arrive directly", has_counted);
+    other.net.sh(&format!("{from_tunnel} tcp flags syn counter drop"));
+    eventually("a direct connection is refused", has_counted);
     let written = until_writing(host);
     eventually("a later copy has arrived", || whole_ledger(host, &seize_standby(other)) > written + 40);
-    assert!(!other.net.sh("nft list table ip wall").contains("packets 0 "), "no direct connection was tried");
 
     assert!(first.ok("ctl volume backup p/a live.tar --live >&2; tar -tf live.tar").contains("./big"));
     first.refuses("ctl volume promote p/a --yes", "is not lost");

@@ -74,6 +74,8 @@ fn every_copy_is_consistent_and_takes_over() {
     let on_disk = [0, 1, 2].map(|at| Options { data_mb: ON_DISK, ..Engines::Mixed.kind(at).into() });
     let cluster = Cluster::wired_with(&on_disk);
     cluster.hosts.iter().for_each(|host| host.engine.load_image(IMAGE));
+    // The servers' logs are on the same disk, and a leader that waits behind three images is replaced.
+    cluster.hosts[0].ok("sync -f .");
     let cluster = start_servers(cluster);
     let (first, scale) = (&cluster.hosts[0], amount("WHERRY_PGBENCH_SCALE", 1));
     assert!(apply(first, "{}").contains("holds a database and has no copy"));
@@ -91,6 +93,7 @@ fn every_copy_is_consistent_and_takes_over() {
         assert!(found >= last, "a copy went back from {last} to {found} transactions");
         pauses.extend((found > last).then(|| Duration::from_millis(copy["pause_ms"].as_u64().expect("a number"))));
         (last, bytes) = (found, copy["bytes"].as_u64().expect("a number"));
+        println!("copy {}: {found} transactions, paused for {} ms", pauses.len(), copy["pause_ms"]);
         let load = host.ok("docker top p-db-1 | grep -v while | grep -c pgbench; docker exec p-db-1 cat /tmp/load");
         assert!(load.starts_with('1') && !load.contains("error"), "a request has failed: {load}");
     }

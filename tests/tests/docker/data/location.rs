@@ -76,11 +76,13 @@ fn a_move_follows_the_file_and_can_be_repeated(cluster: &Cluster) {
     source.ok("docker exec m-db-1 dd if=/dev/urandom of=/data/large bs=1M count=64");
     cluster.switch.sh(&format!("tc qdisc add dev port{to} root tbf rate 10mbit burst 32k latency 20ms"));
     first.ok(&format!("{relocate} >said 2>&1 & echo $! >mover"));
-    until_says(target, "docker volume ls -q", "incoming");
+    let incoming = "compgen -G 'data/wherry-copies/*/move-*'";
+    until_says(target, incoming, "move-");
     first.ok("kill $(cat mover)");
     cluster.switch.sh(&format!("tc qdisc del dev port{to} root"));
     eventually("it runs where it was", || row(source, "m-db-1").as_deref() == Some("second"));
     eventually("nothing is left", || !target.ok("docker volume ls -q").contains("v2"));
+    eventually("the part that was sent is removed", || target.sh(incoming).out.is_empty());
 
     source.ok("docker exec m-db-1 rm /data/large");
     first.ok(&relocate);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use compose::{Input, LoadOptions, ReadError, Sources, check, load};
 use tests::sim::rng::Rng;
@@ -203,7 +204,14 @@ impl Target for Manifests {
         let loaded = load(&options, &files);
         let checked = check(&options, &files);
         match loaded {
-            Ok(loaded) => {
+            Ok(mut loaded) => {
+                // The digest of an external secret comes from the cluster.
+                let mounted = loaded
+                    .spec
+                    .services
+                    .values_mut()
+                    .flat_map(|service| &mut Arc::make_mut(&mut service.container).files);
+                mounted.filter(|file| file.digest.0.is_empty()).for_each(|file| file.digest.0 = "0".repeat(64));
                 let wire = proto::v1::ProjectSpec::from(&loaded.spec);
                 let back = proto::spec::ProjectSpec::try_from(wire);
                 // Digests are filled in later, and their absence is the one thing the wire may refuse.
