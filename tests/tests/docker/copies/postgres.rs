@@ -8,7 +8,7 @@ use tests::docker::host::Host;
 use tests::docker::private_engine::{ON_DISK, Options};
 use tests::docker::{amount, figures};
 
-use super::setup::{next_copy, number, place, seize_standby};
+use super::setup::{next_copy, number, place, seize_standby_into};
 use crate::data::setup::host_of;
 use crate::hosts::setup::{eventually, start_servers};
 
@@ -42,8 +42,19 @@ fn apply(host: &Host, volume: &str) -> String {
     host.ok("DOCKER_HOST=unix://$PWD/none ctl apply 2>&1")
 }
 
+/// Docker begins no command in a container while a copy pauses it.
+fn exec(host: &Host, script: &str) -> Result<String, String> {
+    let mut result = Ok(String::new());
+    eventually("the container is not paused", || {
+        let said = host.sh(&format!("docker exec p-db-1 sh -c '{}'", script.replace('\'', r"'\''")));
+        result = if said.exit == 0 { Ok(said.out.trim().to_owned()) } else { Err(said.out + &said.err) };
+        !result.as_ref().is_err_and(|error| error.contains("cannot exec in a paused container"))
+    });
+    result
+}
+
 fn sql(host: &Host, query: &str) -> Result<String, String> {
-    host.engine.attempt(&["exec", "p-db-1", "psql", "-Atc", query])
+    exec(host, &format!("psql -Atc \"{query}\""))
 }
 
 /// The number of transactions in an answer to `SUMS`.
@@ -56,7 +67,9 @@ fn transactions(answer: &str) -> u64 {
 
 /// Recovers the host's standby copy with a PostgreSQL of its own.
 fn transactions_in_standby(host: &Host) -> u64 {
-    let data = seize_standby(host) + "/p_data";
+    // In memory: to write it out again would stall the disk that all three servers share.
+    let scratch = tempfile::tempdir_in("/dev/shm").expect("a directory");
+    let data = seize_standby_into(host, &scratch.path().join("seized")) + "/p_data";
     transactions(&host.ok(&format!(
         "rm {data}/postmaster.pid; docker run --rm -i --network none -u postgres --entrypoint postgres \
         -v {data}:/var/lib/postgresql/data {IMAGE} --single -F postgres <<<\"{SUMS}\""
@@ -66,7 +79,11 @@ fn transactions_in_standby(host: &Host) -> u64 {
 /// With checkpoints all the time, so that the tables' files change during every copy.
 fn start_load(host: &Host) {
     let script = "pgbench -n -c 2 -R 50 -T 9000 >/tmp/load 2>&1 & while psql -qc checkpoint; do sleep 2; done";
-    host.engine.docker(&["exec", "-d", "p-db-1", "sh", "-c", script]);
+    // It keeps its parent, because PostgreSQL as process 1 takes an orphan's failure for a crash.
+    eventually("the load runs", || {
+        host.sh(&format!("docker exec -d p-db-1 sh -c 'mkdir /tmp/begun || exit; {script}'"));
+        exec(host, "test -e /tmp/load").is_ok()
+    });
 }
 
 #[test]
@@ -94,7 +111,8 @@ fn every_copy_is_consistent_and_takes_over() {
         pauses.extend((found > last).then(|| Duration::from_millis(copy["pause_ms"].as_u64().expect("a number"))));
         (last, bytes) = (found, copy["bytes"].as_u64().expect("a number"));
         println!("copy {}: {found} transactions, paused for {} ms", pauses.len(), copy["pause_ms"]);
-        let load = host.ok("docker top p-db-1 | grep -v while | grep -c pgbench; docker exec p-db-1 cat /tmp/load");
+        let load = host.ok("docker top p-db-1 | grep -v while | grep -c pgbench")
+            + &exec(host, "cat /tmp/load").expect("a log");
         assert!(load.starts_with('1') && !load.contains("error"), "a request has failed: {load}");
     }
     assert_eq!(host.running_containers(), containers);

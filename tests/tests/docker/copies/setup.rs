@@ -1,5 +1,7 @@
 //! What these tests share: a service whose data shows a torn copy, and a look at the copy that a node really has.
 
+use std::path::Path;
+
 use serde_json::Value;
 use tests::docker::dev::{project, service};
 use tests::docker::host::Host;
@@ -68,11 +70,16 @@ pub fn place(copy: &Value) -> usize {
 /// Copies a host's mirror as a power cut would leave it, and returns the directory that a promotion would use.
 #[track_caller]
 pub fn seize_standby(host: &Host) -> String {
-    let script = "rm -rf seized; root=$(echo data/wherry-copies/*/standby-*/copy/root)
+    seize_standby_into(host, &host.engine.beside().join("seized"))
+}
+
+#[track_caller]
+pub fn seize_standby_into(host: &Host, root: &Path) -> String {
+    let script = "rm -rf $seized; root=$(echo data/wherry-copies/*/standby-*/copy/root)
         look() { find $root -printf '%p %s %C@\n' | md5sum; }
-        before=$(look); cp -a $root seized; [ \"$before\" = \"$(look)\" ]";
-    eventually("the mirror is copied between two writes", || host.sh(script).exit == 0);
-    let root = host.engine.beside().join("seized");
-    assert!(agent_mirror::settle(&root).expect("it can be settled").is_some_and(|stamp| stamp.is_consistent));
-    agent_mirror::data_dir(&root).display().to_string()
+        before=$(look); cp -a $root $seized; [ \"$before\" = \"$(look)\" ]";
+    let script = format!("seized={}; {script}", root.display());
+    eventually("the mirror is copied between two writes", || host.sh(&script).exit == 0);
+    assert!(agent_mirror::settle(root).expect("it can be settled").is_some_and(|stamp| stamp.is_consistent));
+    agent_mirror::data_dir(root).display().to_string()
 }
