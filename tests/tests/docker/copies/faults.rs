@@ -8,8 +8,8 @@ use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 
-use super::setup::{ledger, next_copy, number, place, seize_standby, status, until_writing, whole_ledger};
-use crate::data::setup::{host_of, until_says};
+use super::setup::{ledger, next_copy, number, place, primary_of, seize_standby, status, until_writing, whole_ledger};
+use crate::data::setup::until_says;
 use crate::hosts::setup::{eventually, leader, start_again, three_servers, until_whole};
 
 /// Stops the agent with SIGSTOP while it has the container frozen.
@@ -53,7 +53,7 @@ fn the_service_runs_and_the_copy_is_whole() {
     let cluster = three_servers(Engines::Mixed);
     let first = &cluster.hosts[0];
     first.apply(&ledger("standby: {every: 1s, max_age: 1m}"));
-    let primary = host_of(&cluster, "p-db-1");
+    let primary = primary_of(&cluster);
     let (host, containers) = (&cluster.hosts[primary], cluster.hosts[primary].running_containers());
     until_writing(host);
     next_copy(first, "standby");

@@ -8,8 +8,7 @@ use tests::docker::host::Host;
 use tests::docker::private_engine::{ON_DISK, Options};
 use tests::docker::{amount, figures};
 
-use super::setup::{next_copy, number, place, seize_standby_into};
-use crate::data::setup::host_of;
+use super::setup::{next_copy, number, place, primary_of, seize_standby_into};
 use crate::hosts::setup::{eventually, start_servers};
 
 const IMAGE: &str = "wherry-test/postgres:15";
@@ -96,7 +95,7 @@ fn every_copy_is_consistent_and_takes_over() {
     let cluster = start_servers(cluster);
     let (first, scale) = (&cluster.hosts[0], amount("WHERRY_PGBENCH_SCALE", 1));
     assert!(apply(first, "{}").contains("holds a database and has no copy"));
-    let primary = host_of(&cluster, "p-db-1");
+    let primary = primary_of(&cluster);
     let (host, containers) = (&cluster.hosts[primary], cluster.hosts[primary].running_containers());
     host.ok(&format!("docker exec p-db-1 pgbench -qis {scale}"));
     start_load(host);
@@ -126,7 +125,7 @@ fn every_copy_is_consistent_and_takes_over() {
 
     let before = transactions(&sql(host, SUMS).expect("it answers"));
     first.ok(&format!("ctl node drain h{primary} --move-volumes; ctl node activate h{primary}"));
-    let primary = host_of(&cluster, "p-db-1");
+    let primary = primary_of(&cluster);
     let host = &cluster.hosts[primary];
     assert!(transactions(&sql(host, SUMS).expect("it answers")) >= before);
     assert!(!host.ok("docker logs p-db-1 2>&1").contains("not properly shut down"));

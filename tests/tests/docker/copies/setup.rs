@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use serde_json::Value;
+use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::host::Host;
 
@@ -82,4 +83,13 @@ pub fn seize_standby_into(host: &Host, root: &Path) -> String {
     eventually("the mirror is copied between two writes", || host.sh(&script).exit == 0);
     assert!(agent_mirror::settle(root).expect("it can be settled").is_some_and(|stamp| stamp.is_consistent));
     agent_mirror::data_dir(root).display().to_string()
+}
+
+/// The index of the only host that runs `db`. It executes nothing there, which would fail during a pause.
+#[track_caller]
+pub fn primary_of(cluster: &Cluster) -> usize {
+    let runs = |at: &usize| !cluster.hosts[*at].ok("docker ps -q -f name=p-db-1").is_empty();
+    let found = Vec::from_iter((0..cluster.hosts.len()).filter(runs));
+    assert_eq!(found.len(), 1, "it runs on the hosts {found:?}");
+    found[0]
 }
