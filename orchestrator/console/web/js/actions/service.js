@@ -1,0 +1,124 @@
+// The changes to a service or job: scale, restart, stop, start, and pausing its update.
+
+import { h } from "../core/dom.js";
+import { count, ctl, fullName } from "../core/format.js";
+import { call } from "../data/api.js";
+import { may } from "../data/session.js";
+import { button } from "../ui/controls.js";
+import { prose } from "../ui/text.js";
+import { confirmChange } from "./confirm.js";
+import { undoService } from "./undo.js";
+
+const REPLICAS_MAX = 10_000;
+
+const LIFECYCLE = /** @type {const} */ ({
+  Restart: {
+    action: "LIFECYCLE_ACTION_RESTART",
+    progress: "Restarting",
+    effect: "Its containers are replaced as in an update, in a new release.",
+  },
+  Stop: {
+    action: "LIFECYCLE_ACTION_STOP",
+    progress: "Stopping",
+    effect: "Its containers are removed, and none runs until you start it again. Its volumes and releases stay.",
+  },
+  Start: {
+    action: "LIFECYCLE_ACTION_START",
+    progress: "Starting",
+    effect: "The stopped services that it depends on start too.",
+  },
+});
+
+/**
+ * The buttons that the caller may use.
+ * @param {Api.Service} service
+ */
+export function serviceActions(service) {
+  const { key, job, state } = service;
+  if (service.one_off || state === "deleting") return undefined;
+  const isStopped = state === "stopped" || state === "stopping";
+  const toggle = isStopped ? "Start" : "Stop";
+  return [
+    may("Control/ScaleService") && !job && !service.global && button("Scale", () => scale(service), "scale"),
+    may("Services/ChangeLifecycle") && [
+      !job && !isStopped && button("Restart", () => changeLifecycle(key, "Restart"), "restart"),
+      button(toggle, () => changeLifecycle(key, toggle), isStopped ? "start" : "stop"),
+    ],
+    may("Control/SteerRollout") && button("Undo", () => undoService(key), "undo"),
+  ];
+}
+
+/** @param {Api.Service} service */
+function scale({ key, replicas }) {
+  const name = fullName(key);
+  let text = String(replicas);
+  /** @type {Props} */
+  const field = {
+    type: "number",
+    inputmode: "numeric",
+    min: 0,
+    max: REPLICAS_MAX,
+    required: true,
+    autofocus: true,
+    onfocus: (event) => event.currentTarget.select(),
+    oninput(event) {
+      text = event.currentTarget.value;
+    },
+  };
+  confirmChange({
+    title: `Scale ${name}`,
+    verb: "Scale",
+    body: () => [
+      h(
+        "p",
+        prose(`It has ${count(replicas, "replica")}. The next \`ctl apply\` sets the Compose file's number again.`),
+      ),
+      h("label.field", "Replicas", h("input", { ...field, value: text })),
+    ],
+    command: () => (/^\d+$/.test(text) ? ctl("scale", `${name}=${Number(text)}`) : ""),
+    async send(request) {
+      const { changed } = await call("Control/ScaleService", { request, service: key, replicas: Number(text) });
+      return changed ? `Scaling ${name} to ${count(Number(text), "replica")}.` : "Nothing had to change.";
+    },
+  });
+}
+
+/** @param {Api.ServiceKey} key @param {keyof typeof LIFECYCLE} verb */
+function changeLifecycle(key, verb) {
+  const { action, progress, effect } = LIFECYCLE[verb];
+  confirmChange({
+    title: `${verb} ${fullName(key)}`,
+    verb,
+    isDisruptive: verb === "Stop",
+    body: () => h("p", effect),
+    command: () => ctl(verb.toLowerCase(), fullName(key)),
+    async send(request) {
+      const answer = await call("Services/ChangeLifecycle", {
+        request,
+        project: key.project,
+        services: [key.service],
+        action,
+      });
+      return [answer.changed ? `${progress} ${fullName(key)}.` : "Nothing had to change.", ...answer.notices].join(
+        "\n",
+      );
+    },
+  });
+}
+
+/** @param {Api.ServiceKey} key @param {"Pause" | "Resume"} verb */
+export function steerUpdate(key, verb) {
+  const pauses = verb === "Pause";
+  confirmChange({
+    title: `${verb} the update of ${fullName(key)}`,
+    verb,
+    body: () =>
+      h("p", pauses ? "No further slots are updated." : "The update continues, and ignores the failures so far."),
+    command: () => ctl("rollout", verb.toLowerCase(), fullName(key)),
+    async send(request) {
+      const action = pauses ? "ROLLOUT_ACTION_PAUSE" : "ROLLOUT_ACTION_RESUME";
+      await call("Control/SteerRollout", { request, service: key, action });
+      return pauses ? "The update is paused." : "The update continues.";
+    },
+  });
+}

@@ -1,0 +1,60 @@
+// Writes numbers, times, names and commands for people.
+
+/** @param {number} value */
+export const figure = (value) =>
+  value.toLocaleString("en", { maximumFractionDigits: value < 1 ? 2 : Number(value < 100) });
+
+/** @param {number} number @param {string} noun */
+export const count = (number, noun) => `${figure(number)} ${noun}${number === 1 ? "" : "s"}`;
+
+/** @param {number | string} size */
+export function bytes(size) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(Math.floor(Math.log2(Math.max(Number(size), 1)) / 10), units.length - 1);
+  return `${figure(Number(size) / 1024 ** power)} ${units[power]}`;
+}
+
+/** @param {number} ms */
+export function duration(ms) {
+  const seconds = Math.max(0, Math.floor(ms / 1000));
+  if (seconds < 60) return `${seconds} s`;
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`;
+  if (seconds < 2 * 86400) return `${Math.floor(seconds / 3600)} h`;
+  return count(Math.floor(seconds / 86400), "day");
+}
+
+const TIME = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+const DATE_AND_TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
+
+/** @param {number} unixMs */
+export const timeOfDay = (unixMs) => TIME.format(unixMs);
+
+/** @param {number} unixMs */
+export const dateAndTime = (unixMs) => DATE_AND_TIME.format(unixMs);
+
+/** @param {Api.ServiceKey} key */
+export const fullName = (key) => `${key.project}/${key.service}`;
+
+/** @param {string} text @param {number} length */
+export const shorten = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
+
+/** @param {unknown} error */
+export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
+
+/**
+ * A command line that is safe to paste into a shell.
+ * @param {string[]} words
+ */
+export function ctl(...words) {
+  const quoted = words.map((word) => (/^[\w./=:@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`));
+  return ["ctl", ...quoted].join(" ");
+}
+
+// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
+const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0a-\x1f\x7f\u202a-\u202e]/g;
+
+/**
+ * A log line without escape sequences, control characters and overrides of the writing direction.
+ * @param {string} line
+ */
+export const plain = (line) => line.replace(CONTROLS, "");

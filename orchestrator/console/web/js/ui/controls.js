@@ -1,0 +1,66 @@
+// Buttons, and the fields that filter a view. A filter's value lives in the address.
+
+import { filter, setFilters } from "../core/address.js";
+import { h } from "../core/dom.js";
+import { icon } from "./icons.js";
+
+/** @param {string} text @param {() => unknown} onclick @param {import("./icons.js").IconName} [picture] */
+export const button = (text, onclick, picture) =>
+  h("button.button", { type: "button", onclick }, picture && icon(picture), text);
+
+/** @param {string} label */
+export function searchField(label) {
+  return h(
+    "div.search",
+    icon("search"),
+    h("input", {
+      type: "search",
+      "aria-label": label,
+      placeholder: label,
+      autocapitalize: "off",
+      spellcheck: "false",
+      value: filter("q"),
+      oninput: (event) => setFilters({ q: event.currentTarget.value }),
+    }),
+  );
+}
+
+/**
+ * The items that have every word of the search field.
+ * @template Item
+ * @param {Item[]} items
+ * @param {(item: Item) => string[]} textsOf
+ */
+export function searched(items, textsOf) {
+  const words = filter("q").toLowerCase().split(" ").filter(Boolean);
+  return items.filter((item) => words.every((word) => textsOf(item).some((text) => text.toLowerCase().includes(word))));
+}
+
+/**
+ * @param {string} label
+ * @param {string} name The filter's name in the address.
+ * @param {string[][]} options Each is a value and its text.
+ */
+export function selectField(label, name, options) {
+  const value = filter(name);
+  const all = options.some(([known]) => known === value) ? options : [...options, [value, value]];
+  const select = h(
+    "select",
+    { "aria-label": label, value, onchange: (event) => setFilters({ [name]: event.currentTarget.value }) },
+    all.map(([key, text]) => h("option", { key, value: key }, text)),
+  );
+  return h("div.select", select, icon("down"));
+}
+
+/** @param {string} label @param {string} name The filter's name in the address. */
+export function checkField(label, name) {
+  return h(
+    "label.check",
+    h("input", {
+      type: "checkbox",
+      checked: filter(name) !== "",
+      onchange: (event) => setFilters({ [name]: event.currentTarget.checked ? "1" : "" }),
+    }),
+    label,
+  );
+}

@@ -1,0 +1,37 @@
+// A project's summary: its problems, the updates under way, its map and its latest releases.
+
+import { gateway, problemsOf } from "../data/problems.js";
+import { query } from "../data/query.js";
+import { servicesOf, worstFirst } from "../data/states.js";
+import { projectFrame } from "../parts/frame.js";
+import { projectMap } from "../parts/map.js";
+import { problemList } from "../parts/problems.js";
+import { recentReleases } from "../parts/releases.js";
+import { hasUpdate, rolloutCard } from "../parts/rollout.js";
+import { loaded, section } from "../ui/layout.js";
+import { aside } from "../ui/text.js";
+
+const UPDATES_MAX = 6;
+const RELEASES_MAX = 3;
+
+/** @param {Page} page @returns {View} */
+export function open(page) {
+  const { project, signal } = page;
+  const releases = query("Console/GetReleases", { project, limit: RELEASES_MAX }, signal, { everyMs: 30_000 });
+  return (snapshot) =>
+    projectFrame(snapshot, page, () => {
+      const updates = worstFirst(servicesOf(snapshot, project).filter(hasUpdate));
+      const more = updates.length - UPDATES_MAX;
+      const problems = problemsOf(snapshot).filter(
+        (problem) =>
+          problem.project === project || problem.alert?.affected.some((line) => line.startsWith(`${project}/`)),
+      );
+      return [
+        problemList(problems.filter(({ state }) => state !== "updating")),
+        updates.length > 0 &&
+          section("Updates", [updates.slice(0, UPDATES_MAX).map(rolloutCard), more > 0 && aside(`and ${more} more`)]),
+        section("Map", [loaded(gateway, () => undefined), projectMap(snapshot, project, gateway.value?.routes ?? [])]),
+        section("Recent releases", loaded(releases, recentReleases)),
+      ];
+    });
+}

@@ -1,0 +1,81 @@
+// The volumes on all hosts, with their sizes and the age of their last standby copy and backup.
+
+import { h } from "../core/dom.js";
+import { bytes } from "../core/format.js";
+import { query } from "../data/query.js";
+import { findNode, worstFirst } from "../data/states.js";
+import { searched, searchField } from "../ui/controls.js";
+import { icon } from "../ui/icons.js";
+import { empty, gaps, heading, lines } from "../ui/layout.js";
+import { table } from "../ui/table.js";
+import { age, aside, hostLink, prose, serviceLink, state } from "../ui/text.js";
+
+/** Measuring walks through all files, so it is done rarely. */
+const MEASURE_EVERY_MS = 5 * 60_000;
+
+/** @param {Api.Volume} volume */
+const keyOf = (volume) => `${volume.node} ${volume.project} ${volume.docker_name}`;
+
+/** @param {Api.Volume} volume */
+const nameOf = (volume) => (volume.project ? `${volume.project}/${volume.name}` : volume.docker_name);
+
+/** @param {Page} page @returns {View} */
+export function open({ signal }) {
+  const measured = query("History/ListVolumes", { sizes: true }, signal, {
+    everyMs: MEASURE_EVERY_MS,
+    followsChanges: false,
+  });
+  return (snapshot) => {
+    const listed = measured.value?.volumes ?? [];
+    const sizes = new Map(listed.map((volume) => [keyOf(volume), volume.size]));
+    const volumes = [...snapshot.volumes, ...listed.filter((volume) => volume.state === "unmanaged")].map((volume) => ({
+      ...volume,
+      size: sizes.get(keyOf(volume)),
+      state: findNode(snapshot, volume.node)?.state === "down" ? "host-down" : volume.state,
+    }));
+    return [
+      heading("Volumes", {
+        summary: "Where your data is, and how old its copies are.",
+        actions: searchField("Search volumes"),
+      }),
+      table({
+        name: "Volumes",
+        rows: worstFirst(searched(volumes, (volume) => [nameOf(volume), volume.state, ...volume.services])),
+        key: keyOf,
+        columns: {
+          Volume: (volume) => [nameOf(volume), aside(volume.path)],
+          State: (volume) => state(volume.state),
+          Host: (volume) => hostLink(snapshot, volume.node),
+          Size: ({ size }) => size && `${size.partial ? "over " : ""}${bytes(size.bytes)}`,
+          "Used by": (volume) => users(snapshot, volume),
+          "Standby copy": ({ standby }) => lastCopy(standby),
+          Backup: ({ backup }) => lastCopy(backup),
+          Problem: ({ standby, backup }) =>
+            lines([standby, backup].flatMap((copy) => (copy?.problem ? [prose(copy.problem)] : []))),
+        },
+        wide: ["Problem"],
+        none: empty("No volumes yet", "A volume appears here when a service first mounts it."),
+      }),
+      gaps(measured.error ? [`Sizes could not be measured: ${measured.error}`] : measured.value?.problems),
+    ];
+  };
+}
+
+/** @param {Api.Snapshot} snapshot @param {Api.Volume} volume */
+function users(snapshot, volume) {
+  const services = volume.services.map((name) => {
+    const [project, service] = name.split("/");
+    return serviceLink(snapshot, { project, service }, name);
+  });
+  return lines([...services, ...volume.foreign_users.map(({ name }) => name)], 3);
+}
+
+/** @param {Api.CopyStatus | undefined} copy */
+function lastCopy(copy) {
+  if (!copy) return h("span.muted", "not set up");
+  const taken = age(copy.taken_at_unix_ms) ?? "none yet";
+  return [
+    h("span.state", { class: copy.problem && "warn" }, copy.problem && icon("warn"), taken),
+    copy.place && aside(`on ${copy.place}`),
+  ];
+}
