@@ -17,6 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/projects.proto",
         "wherry/v1/alerts.proto",
         "wherry/v1/copies.proto",
+        "wherry/v1/console.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
@@ -27,6 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry.v1.FetchSealingKeyResponse",
         "wherry.v1.Login",
         "wherry.v1.MirrorListener",
+        "wherry.v1.OpenIdProvider",
         "wherry.v1.Repository",
         "wherry.v1.PutChannelRequest",
         "wherry.v1.PutSecretRequest",

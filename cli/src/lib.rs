@@ -11,7 +11,6 @@ mod args_tests;
 pub mod client;
 pub mod command;
 pub mod complete;
-mod console;
 pub mod context;
 #[cfg(target_os = "linux")]
 pub mod dev;
@@ -33,6 +32,7 @@ pub mod session;
 pub mod ship;
 pub mod time;
 pub mod token_text;
+mod tty;
 mod unknown;
 
 use std::ffi::OsString;
@@ -57,7 +57,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     if dev::dataplane::is_called() {
         return dev::dataplane::main(words);
     }
-    proto::panics::abort_except_on(None);
+    proto::panics::abort_except_on(Some(proto::panics::TERMINAL_THREAD));
     if let Some(shell) = std::env::var_os(complete::SHELL_VARIABLE).filter(|shell| !shell.is_empty()) {
         return complete(&shell.to_string_lossy(), &words);
     }
@@ -117,6 +117,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Plan(args) => Box::pin(command::plan::run(session, args)).await,
         Command::Build(args) => Box::pin(command::build::run(session, args)).await,
         Command::Pull(args) => Box::pin(command::pull::run(session, args)).await,
+        Command::Console(args) => Box::pin(command::console::run(session, args)).await,
         Command::Alert(args) => Box::pin(command::alert::run(session, &args.command)).await,
         Command::Registry(args) => Box::pin(command::registry::run(session, &args.command)).await,
         Command::Secret(args) => Box::pin(command::secret::run(session, &args.command)).await,

@@ -21,6 +21,7 @@ pub mod listener;
 pub mod membership;
 mod metrics;
 mod not_leader;
+mod openid;
 pub mod pki;
 pub mod program;
 mod registry_logins;

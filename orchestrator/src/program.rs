@@ -112,7 +112,7 @@ const POLL_SOCKETS_EVERY: u32 = 3;
 /// Runs the server with the given argv until a signal arrives. Exits with 0 after a requested shutdown.
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let arguments = Arguments::parse_from(words);
-    proto::panics::abort_except_on(None);
+    proto::panics::abort_except_on(Some(proto::panics::TERMINAL_THREAD));
     proto::journal::open("info,openraft=warn");
     if let Err(error) = proto::peer::keep_memory_to_itself() {
         tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");

@@ -1,5 +1,8 @@
 //! Ends the process at a panic, so that its supervisor starts a sound one. Only threads that say so outlive a panic.
 
+/// The threads on which a server interprets what containers write to the console's terminals.
+pub const TERMINAL_THREAD: &str = "terminal";
+
 /// Prints a panic as usual and aborts, unless it happened on a thread named `contained`. There it unwinds, and tokio
 /// ends only the task.
 pub fn abort_except_on(contained: Option<&'static str>) {

@@ -1,7 +1,8 @@
 //! `Debug` implementations that omit the keys from messages that carry them.
 
 use crate::v1::{
-    EnrolResponse, FetchSealingKeyResponse, Login, MirrorListener, PutChannelRequest, PutSecretRequest, Repository,
+    EnrolResponse, FetchSealingKeyResponse, Login, MirrorListener, OpenIdProvider, PutChannelRequest, PutSecretRequest,
+    Repository,
 };
 use std::fmt::{Debug, Formatter, Result};
 
@@ -26,6 +27,12 @@ impl Debug for Login {
 impl Debug for MirrorListener {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("MirrorListener").field("address", &self.address).finish_non_exhaustive()
+    }
+}
+
+impl Debug for OpenIdProvider {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("OpenIdProvider").field("issuer", &self.issuer).finish_non_exhaustive()
     }
 }
 

@@ -128,7 +128,7 @@ impl Council {
 
     /// Everything, asked of one.
     pub async fn snapshot(&self, at: usize) -> Result<v1::Snapshot, tonic::Status> {
-        let asked = v1::GetSnapshotRequest { project: String::new(), events: 1_000 };
+        let asked = v1::GetSnapshotRequest { project: String::new(), events: 1_000, tasks: None };
         let mut control = self.control(at);
         match tokio::time::timeout(Duration::from_secs(12), control.get_snapshot(asked)).await {
             Ok(answer) => answer.map(tonic::Response::into_inner),

@@ -316,7 +316,8 @@ impl Lab {
 
     /// What one knows itself, be it old.
     pub async fn stale(&self, at: usize) -> Option<v1::Snapshot> {
-        let mut asked = tonic::Request::new(v1::GetSnapshotRequest { project: String::new(), events: 1_000 });
+        let mut asked =
+            tonic::Request::new(v1::GetSnapshotRequest { project: String::new(), events: 1_000, tasks: None });
         asked.metadata_mut().insert(proto::STALE, tonic::metadata::MetadataValue::from_static("1"));
         snapshot(self.control(at), asked).await
     }

@@ -218,7 +218,7 @@ impl Site {
 
     /// Everything, as the server's own host sees it.
     pub async fn snapshot(&self) -> v1::Snapshot {
-        let asked = v1::GetSnapshotRequest { project: String::new(), events: 1_000 };
+        let asked = v1::GetSnapshotRequest { project: String::new(), events: 1_000, tasks: None };
         self.control().get_snapshot(asked).await.expect("a snapshot").into_inner()
     }
 

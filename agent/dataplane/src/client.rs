@@ -1,12 +1,16 @@
 //! The agent's end of the control socket: sends each plan, receives the status, and starts the data plane if none runs.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gateway::ServiceTraffic;
 use proto::endpoint::EndpointTable;
+use proto::id::ServiceKey;
+use proto::v1;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -115,9 +119,25 @@ pub async fn stop(dir: &DataplaneDir) -> io::Result<()> {
 
 /// The gateway's metrics; empty if it has never had a route.
 pub async fn gateway_metrics(agent_dir: &Path) -> io::Result<String> {
+    ask(agent_dir, &ControlRequest::Metrics).await
+}
+
+/// The gateway's counters, as one sample for each service that has a route.
+pub async fn gateway_traffic(agent_dir: &Path) -> io::Result<Vec<v1::TrafficSeries>> {
+    let all: BTreeMap<String, ServiceTraffic> = serde_json::from_str(&ask(agent_dir, &ControlRequest::Traffic).await?)?;
+    let at_unix_ms = proto::peer::now_ms();
+    let series = all.into_iter().filter_map(|(name, ServiceTraffic { requests, errors, seconds, buckets })| {
+        let (key, duration_us): (ServiceKey, _) = (name.parse().ok()?, (seconds * 1e6) as u64);
+        let samples = vec![v1::TrafficSample { at_unix_ms, requests, errors, duration_us, within: buckets.into() }];
+        Some(v1::TrafficSeries { node: String::new(), service: Some((&key).into()), samples })
+    });
+    Ok(series.collect())
+}
+
+async fn ask(agent_dir: &Path, request: &ControlRequest) -> io::Result<String> {
     let (dir, mut text) = (DataplaneDir::open(agent_dir)?, String::new());
     let mut stream = UnixStream::connect(dir.socket()).await?;
-    stream.write_all(&line(&ControlRequest::Metrics)?).await?;
+    stream.write_all(&line(request)?).await?;
     timeout(METRICS_WITHIN, stream.read_to_string(&mut text)).await??;
     Ok(text)
 }

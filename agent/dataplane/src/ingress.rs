@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use gateway::{Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig};
-use proto::gateway::ServiceRoute;
+use proto::gateway::{CONSOLE_SERVICE, ServiceRoute};
 use proto::id::ServiceKey;
 use proto::route::LabelRoutes;
 use proto::spec::Protocol;
@@ -88,8 +89,10 @@ impl Ingress {
         }
         let services = table.routes.iter().flat_map(|route| route.auth_services.values().chain([&route.service]));
         let keys: BTreeMap<String, &ServiceKey> = services.map(|key| (key.to_string(), key)).collect();
-        self.problems = gateway
-            .update(&self.config, |name| keys.get(name).and_then(|key| endpoints(plan, zone, key)).unwrap_or_default());
+        self.problems = gateway.update(&self.config, |name| match name {
+            CONSOLE_SERVICE if !table.console_ca.is_empty() => console_servers(plan),
+            _ => keys.get(name).and_then(|key| endpoints(plan, zone, key)).unwrap_or_default(),
+        });
     }
 
     /// With `gives_way`, a port is left alone while the other one cannot be had: it must not be a way around the proxy for
@@ -201,7 +204,20 @@ fn endpoints(plan: &NetworkPlan, zone: &Zone, key: &ServiceKey) -> Option<Endpoi
         ready: service.targets().concat(),
         lost: network.on_lost_nodes.iter().map(|a| (*a).into()).collect(),
         wait,
+        ca: None,
     })
+}
+
+/// A server on a lost host is asked only if there is no other.
+fn console_servers(plan: &NetworkPlan) -> Endpoints {
+    let table = &plan.table.gateway;
+    let is_lost = |address: &IpAddr| {
+        plan.table.nodes.iter().any(|node| !node.up && node.address.is_some_and(|own| own == *address))
+    };
+    let (lost, up): (Vec<IpAddr>, _) =
+        table.console_servers.iter().filter_map(|address| address.parse().ok()).partition(is_lost);
+    let ready = if up.is_empty() { lost.clone() } else { up };
+    Endpoints { ready, lost, wait: Duration::ZERO, ca: Some(table.console_ca.as_str().into()) }
 }
 
 fn port_problem(entrypoint: Entrypoint, number: u16, error: &io::Error) -> String {

@@ -212,6 +212,9 @@ impl Dataplane {
             ControlRequest::Metrics => {
                 stream.write_all(self.gateway.get().map(Gateway::metrics).unwrap_or_default().as_bytes()).await
             }
+            ControlRequest::Traffic => {
+                stream.write_all(&line(&self.gateway.get().map(Gateway::traffic).unwrap_or_default())?).await
+            }
             ControlRequest::Plan(..) => Err(io::ErrorKind::InvalidData.into()),
         }
     }

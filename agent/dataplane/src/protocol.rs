@@ -37,6 +37,8 @@ pub(crate) enum ControlRequest {
     Stop,
     /// Is answered with the gateway's metrics as text.
     Metrics,
+    /// Is answered with the gateway's `ServiceTraffic` by service, as JSON.
+    Traffic,
 }
 
 /// Sent to the agent whenever it changes.

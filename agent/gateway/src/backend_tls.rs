@@ -1,7 +1,7 @@
-//! TLS towards a container that speaks nothing else.
+//! TLS towards a container that speaks nothing else, or towards a server.
 //!
-//! Its certificate is not checked: such programs make their own, and the cluster's network already decides who has an
-//! address.
+//! A container's certificate is not checked: such programs make their own, and the cluster's network already decides who
+//! has an address. Servers are reached outside that network, so theirs is.
 
 use std::io;
 use std::pin::Pin;
@@ -10,18 +10,20 @@ use std::task::{Context, Poll};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::default_provider;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// For HTTP/1.1 and HTTP/2.
-static CONFIGS: LazyLock<[Result<Arc<ClientConfig>, Error>; 2]> = LazyLock::new(|| ["http/1.1", "h2"].map(config));
+static CONFIGS: LazyLock<[Result<Arc<ClientConfig>, Error>; 2]> =
+    LazyLock::new(|| [false, true].map(|http2| config(http2, None)));
 
-pub async fn connect(stream: TcpStream, http2: bool) -> io::Result<BackendTls> {
-    let config = CONFIGS[usize::from(http2)].clone().map_err(io::Error::other)?;
+pub async fn connect(stream: TcpStream, http2: bool, ca: Option<&str>) -> io::Result<BackendTls> {
+    let config = if ca.is_some() { config(http2, ca) } else { CONFIGS[usize::from(http2)].clone() };
+    let config = config.map_err(io::Error::other)?;
     TlsConnector::from(config).connect(ServerName::from(stream.peer_addr()?.ip()), stream).await.map(BackendTls)
 }
 
@@ -53,12 +55,19 @@ impl AsyncWrite for BackendTls {
     }
 }
 
-fn config(protocol: &str) -> Result<Arc<ClientConfig>, Error> {
+fn config(http2: bool, ca: Option<&str>) -> Result<Arc<ClientConfig>, Error> {
     let builder =
         ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions()?;
-    let mut config =
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate)).with_no_client_auth();
-    config.alpn_protocols = vec![protocol.into()];
+    let verifying = match ca {
+        Some(pem) => {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
+            builder.with_root_certificates(roots)
+        }
+        None => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate)),
+    };
+    let mut config = verifying.with_no_client_auth();
+    config.alpn_protocols = vec![if http2 { "h2" } else { "http/1.1" }.into()];
     Ok(Arc::new(config))
 }
 

@@ -45,6 +45,8 @@ pub struct Endpoints {
     pub lost: Vec<IpAddr>,
     /// How long a request waits while no task accepts it.
     pub wait: Duration,
+    /// A CA certificate in PEM. With it, they are spoken to only by TLS, and must show a certificate for their address.
+    pub ca: Option<Arc<str>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

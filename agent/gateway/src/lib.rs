@@ -61,5 +61,6 @@ mod upstream;
 mod workers;
 
 pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig};
+pub use metrics::ServiceTraffic;
 pub use server::{Gateway, Listening};
 pub use workers::THREAD_NAME;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::Method;
+use serde::{Deserialize, Serialize};
 
 use crate::workers::PerWorker;
 
@@ -34,6 +35,27 @@ pub struct Totals {
     pub received: u64,
     pub sent: u64,
     pub buckets: [u64; BUCKETS.len()],
+}
+
+/// All requests for one service.
+#[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
+pub struct ServiceTraffic {
+    pub requests: u64,
+    /// Those with a status from 500.
+    pub errors: u64,
+    pub seconds: f64,
+    pub buckets: [u64; BUCKETS.len()],
+}
+
+impl ServiceTraffic {
+    pub(crate) fn add(&mut self, metrics: &RequestMetrics) {
+        for ((code, ..), totals) in metrics.totals() {
+            self.requests += totals.count;
+            self.errors += if code >= 500 { totals.count } else { 0 };
+            self.seconds += totals.seconds;
+            self.buckets.iter_mut().zip(totals.buckets).for_each(|(sum, count)| *sum += count);
+        }
+    }
 }
 
 /// Clients must not be able to invent series.

@@ -1,5 +1,6 @@
 //! The gateway as its owner sees it: start, update, listen, drain.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -18,6 +19,7 @@ use crate::clients::Traffic;
 use crate::config::{Endpoints, Entrypoint, GatewayConfig};
 use crate::connection::{self, Frontend};
 use crate::memory::START_BYTES;
+use crate::metrics::ServiceTraffic;
 use crate::table::{CurrentTable, RouteTable};
 use crate::{exposition, tcp, tls, workers};
 
@@ -96,6 +98,15 @@ impl Gateway {
     /// In Prometheus' text format.
     pub fn metrics(&self) -> String {
         exposition::text(&self.frontend.traffic, &self.frontend.table.get())
+    }
+
+    /// By `RouteConfig::service`.
+    pub fn traffic(&self) -> BTreeMap<String, ServiceTraffic> {
+        let mut all = BTreeMap::<_, ServiceTraffic>::new();
+        for ((service, _), upstream) in &self.frontend.table.get().upstreams {
+            all.entry(service.clone()).or_default().add(&upstream.requests);
+        }
+        all
     }
 }
 

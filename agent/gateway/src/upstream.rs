@@ -49,6 +49,7 @@ pub struct Backend {
     pub address: SocketAddr,
     /// The value of a sticky cookie; the same on all nodes.
     pub id: String,
+    ca: Option<Arc<str>>,
     is_removed: AtomicBool,
     pool: PerWorker<Pool>,
 }
@@ -108,8 +109,14 @@ impl Upstream {
             return;
         }
         let backends = Vec::from_iter(endpoints.ready.iter().map(|address| {
-            let known = current.1.iter().find(|backend| backend.address.ip() == *address).cloned();
-            known.unwrap_or_else(|| Arc::new(Backend::new(&self.name, (*address, self.port).into())))
+            let known = current
+                .1
+                .iter()
+                .find(|backend| backend.address.ip() == *address && backend.ca == endpoints.ca)
+                .cloned();
+            known.unwrap_or_else(|| {
+                Arc::new(Backend::new(&self.name, (*address, self.port).into(), endpoints.ca.clone()))
+            })
         }));
         self.turns.all().for_each(|mut turn| turn.0.clone_from(&backends));
         // A draining task is stopped once it has no connections.
@@ -156,10 +163,10 @@ impl Upstream {
 }
 
 impl Backend {
-    fn new(upstream: &str, address: SocketAddr) -> Backend {
+    fn new(upstream: &str, address: SocketAddr, ca: Option<Arc<str>>) -> Backend {
         let id =
             BASE64_URL_SAFE_NO_PAD.encode(&digest(&SHA256, format!("{upstream} {address}").as_bytes()).as_ref()[..12]);
-        Backend { address, id, is_removed: AtomicBool::new(false), pool: PerWorker::default() }
+        Backend { address, id, ca, is_removed: AtomicBool::new(false), pool: PerWorker::default() }
     }
 
     fn failed_at(&self) -> Option<Instant> {
@@ -192,12 +199,15 @@ impl Backend {
 
     pub async fn new_connection(&self, protocol: Protocol) -> Option<Sender> {
         let (stream, Protocol { http2, tls, .. }) = (self.connect().await.ok()?, protocol);
-        if protocol.is_direct() {
+        if self.ca.is_some() && !tls {
+            return None;
+        } else if protocol.is_direct() {
             return Some(Sender { http: HttpSender::Direct(Box::new(DirectConnection::new(stream))), tls });
         } else if !tls {
             return Some(Sender { http: handshake(stream, http2).await?, tls });
         }
-        let secured = tokio::time::timeout(TLS_WITHIN, Box::pin(backend_tls::connect(stream, http2))).await;
+        let secured =
+            tokio::time::timeout(TLS_WITHIN, Box::pin(backend_tls::connect(stream, http2, self.ca.as_deref()))).await;
         let stream = secured.unwrap_or_else(|late| Err(late.into())).inspect_err(|_| self.eject()).ok()?;
         Some(Sender { http: handshake(Box::new(stream), http2).await?, tls })
     }

@@ -1,11 +1,13 @@
-//! Samples the usage of the node and its tasks, and answers with series of samples.
+//! Samples the usage of the node and its tasks and the gateway's requests, and answers with series of samples.
 
+use agent_dataplane::client::gateway_traffic;
 use prost::Message;
 use proto::assignment::AssignmentSet;
+use proto::endpoint::EndpointTable;
 use proto::peer::now_ms;
 use proto::v1;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -30,6 +32,8 @@ pub struct Sampler {
     pub history: NodeHistory,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
     pub views: watch::Receiver<View>,
+    pub tables: watch::Receiver<Arc<EndpointTable>>,
+    pub data_dir: PathBuf,
 }
 
 impl Sampler {
@@ -62,10 +66,14 @@ impl Sampler {
         now.series.iter_mut().for_each(|series| series.running = true);
         problems.append(&mut now.problems);
         let is_wanted = |key: &v1::ServiceKey| {
-            !request.nodes_only && (request.project.is_empty() || request.project == key.project)
+            !request.nodes_only
+                && (request.project.is_empty() || request.project == key.project)
+                && (request.service.is_empty() || request.service == key.service)
         };
+        frames.push(now);
+        let traffic = joined_traffic(&frames, |key| request.traffic && is_wanted(key));
         let mut joined: BTreeMap<u64, v1::UsageSeries> = BTreeMap::new();
-        for mut series in frames.into_iter().chain([now]).flat_map(|frame| frame.series) {
+        for mut series in frames.into_iter().flat_map(|frame| frame.series) {
             if series.service.as_ref().is_none_or(is_wanted) {
                 series.samples.splice(..0, joined.remove(&series.task).unwrap_or_default().samples);
                 joined.insert(series.task, series);
@@ -74,7 +82,7 @@ impl Sampler {
         let notes = Vec::from_iter(lacks_memory_cgroup(&self.views.borrow()).then(|| {
             "its kernel has no memory cgroup, so the memory of tasks is neither measured nor limited; see `ctl doctor`".to_owned()
         }));
-        v1::GetUsageResponse { series: joined.into_values().collect(), problems, notes, ..Frame::default() }
+        v1::GetUsageResponse { series: joined.into_values().collect(), traffic, problems, notes, ..Frame::default() }
     }
 
     /// The first frame from each of `SAMPLES` moments on, and what is missing.
@@ -103,8 +111,25 @@ impl Sampler {
 
     async fn sample(&self) -> Frame {
         let (set, view) = (self.sets.borrow().clone(), self.views.borrow().clone());
-        tokio::task::spawn_blocking(move || frame(set.as_deref(), &view)).await.unwrap_or_default()
+        let mut frame = tokio::task::spawn_blocking(move || frame(set.as_deref(), &view)).await.unwrap_or_default();
+        let has_routes = !self.tables.borrow().gateway.is_empty();
+        if has_routes {
+            // A data plane that is away is a condition of the node, and answers no requests.
+            frame.traffic = gateway_traffic(&self.data_dir).await.unwrap_or_default();
+        }
+        frame
     }
+}
+
+fn joined_traffic(frames: &[Frame], is_wanted: impl Fn(&v1::ServiceKey) -> bool) -> Vec<v1::TrafficSeries> {
+    let mut joined = BTreeMap::<_, v1::TrafficSeries>::new();
+    for series in frames.iter().flat_map(|frame| &frame.traffic) {
+        if let Some(key) = series.service.as_ref().filter(|key| is_wanted(key)) {
+            let entry = joined.entry((&key.project, &key.service));
+            entry.and_modify(|all| all.samples.extend_from_slice(&series.samples)).or_insert_with(|| series.clone());
+        }
+    }
+    joined.into_values().collect()
 }
 
 fn frame(set: Option<&AssignmentSet>, view: &View) -> Frame {

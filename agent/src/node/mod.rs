@@ -228,7 +228,13 @@ impl Node {
     /// Serves `exec`, `cp` and the like on the session's request, and samples the usage that `top` asks for.
     fn start_streams(&self, config: &Config, tasks: &mut Tasks) -> (NodeHistory, mpsc::UnboundedSender<StreamRequest>) {
         let history = self.runtime.access().map(|_| NodeHistory::of(&config.data_dir)).unwrap_or_default();
-        let sampler = Sampler { history: history.clone(), sets: self.sets.clone(), views: self.views.clone() };
+        let sampler = Sampler {
+            history: history.clone(),
+            sets: self.sets.clone(),
+            views: self.views.clone(),
+            tables: self.endpoints.clone(),
+            data_dir: config.data_dir.clone(),
+        };
         let copies = Copies::default();
         if self.mode == Mode::Host {
             tasks.spawn("usage sampler", sampler.clone().run());

@@ -6,6 +6,7 @@ mod access;
 mod alert;
 mod backups;
 mod cluster;
+mod console;
 mod dev;
 mod doctor;
 mod gateway;
@@ -30,6 +31,7 @@ pub use access::*;
 pub use alert::*;
 pub use backups::*;
 pub use cluster::*;
+pub use console::*;
 pub use dev::*;
 pub use doctor::*;
 pub use gateway::*;
@@ -95,6 +97,8 @@ pub enum Command {
     Build(BuildArgs),
     /// Fetch newer images from their registries, for the next apply
     Pull(PullArgs),
+    /// Open the web console, or publish it for your team
+    Console(ConsoleArgs),
     /// List projects, services, tasks, nodes, ...
     Get(GetArgs),
     /// List tasks: what runs where

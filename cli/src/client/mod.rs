@@ -24,6 +24,7 @@ use crate::context::Contexts;
 use crate::platform::environment::connect_to_server;
 
 mod alerts;
+mod console;
 pub mod copies;
 mod error;
 mod hosts;
@@ -31,6 +32,7 @@ mod images;
 pub mod logs;
 mod projects;
 mod recovery;
+pub mod rest;
 mod services;
 pub mod streams;
 mod transport;
@@ -219,7 +221,7 @@ impl Client {
 
     /// The cluster state for one project (`""` for all), with at most `events` events.
     pub async fn snapshot(&self, project: &str, events: u32) -> Result<v1::Snapshot, CallError> {
-        let request = v1::GetSnapshotRequest { project: project.to_owned(), events };
+        let request = v1::GetSnapshotRequest { project: project.to_owned(), events, tasks: None };
         let call = async |mut c: ControlClient<Channel>, r| c.get_snapshot(r).await;
         let snapshot = match self.read("reading the cluster's state", request, call).await {
             // Without a leader, the last attempt either times out or is refused just before.
@@ -249,7 +251,7 @@ impl Client {
 
     /// Streams a new snapshot on every change.
     pub async fn watch(&self, project: &str, events: u32) -> Result<Incoming<v1::Snapshot>, CallError> {
-        let request = v1::GetSnapshotRequest { project: project.to_owned(), events };
+        let request = v1::GetSnapshotRequest { project: project.to_owned(), events, tasks: None };
         self.stream("watching the cluster's state", request, true, async |mut c, r| c.watch_snapshot(r).await).await
     }
 

@@ -102,10 +102,15 @@ impl Transport {
 
     /// A connection of its own, for a stream whose reader may be slow.
     pub(super) fn new_channel(&self) -> Channel {
+        self.new_channel_with(remote_endpoint())
+    }
+
+    /// The same, with other settings for a remote server.
+    pub(super) fn new_channel_with(&self, endpoint: Endpoint) -> Channel {
         match self {
             Transport::Local(_, socket) => unix_channel(socket),
-            Transport::Remote { remote, .. } => Authorization(None).on(remote.new_channel(remote_endpoint())),
-            Transport::Program { remote, token } => token.on(remote.new_channel(remote_endpoint())),
+            Transport::Remote { remote, .. } => Authorization(None).on(remote.new_channel(endpoint)),
+            Transport::Program { remote, token } => token.on(remote.new_channel(endpoint)),
         }
     }
 
@@ -145,7 +150,7 @@ impl Transport {
     }
 }
 
-fn remote_endpoint() -> Endpoint {
+pub(super) fn remote_endpoint() -> Endpoint {
     Endpoint::from_static("http://server.wherry").http2_keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE)
 }
 

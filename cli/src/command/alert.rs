@@ -39,7 +39,7 @@ async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> 
     let url = match args.url.clone().filter(|url| url != "-") {
         Some(url) => url,
         None => {
-            let typed = crate::console::hidden_line(|| session.terminal.say_inline("URL: "));
+            let typed = crate::tty::hidden_line(|| session.terminal.say_inline("URL: "));
             let bytes = typed
                 .map_or_else(|| stored::read(std::io::stdin().lock(), CHANNEL_URL_MAX_BYTES + 2, "the URL"), Ok)?;
             String::from_utf8_lossy(&bytes).trim().to_owned()

@@ -4,11 +4,11 @@ use proto::v1;
 
 use crate::client::Client;
 use crate::client::copies::{CopyCall, CopyEnd};
-use crate::console::{self, EndSignals};
 use crate::exit::{Exit, Failure};
 use crate::output::style::{MOVING, paint};
 use crate::output::table::one_line;
 use crate::session::Session;
+use crate::tty::{self, EndSignals};
 
 pub async fn follow(session: &mut Session, client: &Client, call: CopyCall) -> Result<Exit, Failure> {
     match attempt(session, client, call).await? {
@@ -34,7 +34,7 @@ pub async fn attempt(session: &mut Session, client: &Client, call: CopyCall) -> 
     };
     let ended = tokio::select! {
         ended = client.copy(call, each) => ended.map_err(Failure::from),
-        kind = signals.next() => Err(Failure::new(console::killed_by(kind), format!("{what} was interrupted"))),
+        kind = signals.next() => Err(Failure::new(tty::killed_by(kind), format!("{what} was interrupted"))),
     };
     if let Ok(CopyEnd::Done(result)) = &ended {
         result.lines().try_for_each(|line| session.terminal.line(&one_line(line)))?;

@@ -14,9 +14,9 @@ use super::exec::find;
 use crate::archive::{self, Staging};
 use crate::args::CpArgs;
 use crate::client::streams::{TaskOutput, TaskStream};
-use crate::console::{self, EndSignals};
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
+use crate::tty::{self, EndSignals};
 
 /// In place of a local path: a tar archive on standard input or output.
 const TAR: &str = "-";
@@ -80,7 +80,7 @@ async fn upload(session: &mut Session, args: &CpArgs, name: &str, path: &str) ->
     };
     let copied = tokio::select! {
         copied = async { tokio::try_join!(packed, output.next()) } => copied,
-        kind = signals.next() => Err(Failure::new(console::killed_by(kind), "the copy was interrupted")),
+        kind = signals.next() => Err(Failure::new(tty::killed_by(kind), "the copy was interrupted")),
     };
     let partial = format!("`{}` in {} may be partly written; copy it again", with_slashes(&written), ready.task);
     let (skipped, _) = copied.map_err(|failure| failure.hint(partial))?;
@@ -113,7 +113,7 @@ async fn download(session: &mut Session, args: &CpArgs, name: &str, path: &str) 
     let stream =
         client.open_stream(&name, Action::CopyOut(v1::CopyOutAction { path: path.to_owned(), follow_link })).await?;
     if args.destination == TAR {
-        return Ok(console::write_output(stream.output).await.map_err(|f| f.hint("the archive is incomplete"))?.exit());
+        return Ok(tty::write_output(stream.output).await.map_err(|f| f.hint("the archive is incomplete"))?.exit());
     }
     let mut target: PathBuf = session.dir.join(&args.destination).components().collect();
     // A link that the user names is followed, as by cp.
@@ -148,7 +148,7 @@ async fn receive(mut output: TaskOutput, chunks: mpsc::Sender<Bytes>) -> Result<
     loop {
         let next = tokio::select! {
             next = output.next() => next?,
-            kind = signals.next() => return Err(Failure::new(console::killed_by(kind), "the copy was interrupted")),
+            kind = signals.next() => return Err(Failure::new(tty::killed_by(kind), "the copy was interrupted")),
         };
         let Output::Data(data) = next else { return Ok(()) };
         if chunks.send(data).await.is_err() {

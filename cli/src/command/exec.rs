@@ -7,18 +7,18 @@ use proto::v1;
 
 use crate::args::{AttachArgs, ExecArgs, InProject, ProcessArgs};
 use crate::client::Client;
-use crate::console::{self, ProcessOwner};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::{self, ResolvedName};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
+use crate::tty::{self, ProcessOwner};
 
 pub async fn run(session: &mut Session, args: &ExecArgs) -> Result<Exit, Failure> {
     let command = command(session, &args.process, &args.command)?;
     let (client, name) = find(session, &args.scope, &args.name).await?;
     let stream = client.open_stream(&name, Action::Exec(command)).await?;
-    match console::join(stream, ProcessOwner::Ctl).await {
+    match tty::join(stream, ProcessOwner::Ctl).await {
         Err(cut) if cut.exit == Exit::TimedOut => {
             Err(cut.hint("the command's outcome is unknown; its node ends it, unless the agent there has died"))
         }
@@ -33,8 +33,8 @@ pub async fn attach(session: &mut Session, args: &AttachArgs) -> Result<Exit, Fa
     let keys = if *terminal && *stdin && io::stdin().is_terminal() { "Ctrl-P Ctrl-Q" } else { "Ctrl-C" };
     let part = if *stdin { "" } else { "the output of " };
     session.terminal.say(&paint(DIM, &format!("attached to {part}{task}; {keys} leaves it running")));
-    let end = console::join(stream, ProcessOwner::Service).await?;
-    if matches!(end, console::ConsoleEnd::Left(_)) && session.terminal.live {
+    let end = tty::join(stream, ProcessOwner::Service).await?;
+    if matches!(end, tty::ConsoleEnd::Left(_)) && session.terminal.live {
         session.terminal.say("");
     }
     Ok(end.exit())
@@ -60,7 +60,7 @@ pub(super) fn command(session: &Session, args: &ProcessArgs, words: &[String]) -
     let mut command = v1::ExecAction {
         command: words.to_vec(),
         stdin: args.interactive || !is_typed || io::stdout().is_terminal(),
-        terminal: terminal.then(console::size),
+        terminal: terminal.then(tty::size),
         user: args.user.clone(),
         working_dir: args.workdir.clone(),
         ..v1::ExecAction::default()

@@ -6,10 +6,10 @@ use proto::states::RunState;
 
 use super::wait::Watch;
 use crate::client::Client;
-use crate::console::ConsoleEnd;
 use crate::exit::{Exit, Failure};
 use crate::name::runs::{self, Run};
 use crate::name::{ResolvedName, full};
+use crate::tty::ConsoleEnd;
 
 /// From the exit of a container to the record of it.
 const RECORDED_WITHIN: Duration = Duration::from_secs(10);

@@ -11,6 +11,7 @@ pub mod build;
 pub mod check;
 pub mod completion;
 pub mod config;
+pub mod console;
 pub mod context;
 mod copy_progress;
 pub mod cp;

@@ -16,10 +16,10 @@ use tokio_util::io::ReaderStream;
 use crate::args::PortForwardArgs;
 use crate::client::Client;
 use crate::client::streams::TaskStream;
-use crate::console::EndSignals;
 use crate::exit::{Exit, Failure};
 use crate::name::ResolvedName;
 use crate::session::Session;
+use crate::tty::EndSignals;
 
 /// Further clients wait in the listen queue. Half of what a node takes, so that `exec` still gets through.
 const CONNECTIONS_MAX: usize = 128;

@@ -28,7 +28,7 @@ pub async fn run(session: &mut Session, command: &RegistryCommand) -> Result<Exi
 }
 
 async fn login(session: &mut Session, args: &LoginArgs) -> Result<Exit, Failure> {
-    let bytes = match crate::console::hidden_line(|| session.terminal.say_inline("Password: ")) {
+    let bytes = match crate::tty::hidden_line(|| session.terminal.say_inline("Password: ")) {
         Some(typed) => typed,
         None if args.password_stdin => stored::read(std::io::stdin().lock(), PASSWORD_MAX_BYTES, "the password")?,
         None => return Err(Failure::usage("there is no terminal to ask for the password").hint("add --password-stdin")),

@@ -12,12 +12,12 @@ use super::wait::Watch;
 use super::{exec, job_run};
 use crate::args::RunArgs;
 use crate::client::Client;
-use crate::console::{self, ConsoleEnd, EndSignals, ProcessOwner};
 use crate::exit::{Exit, Failure};
 use crate::name::{ResolvedName, runs};
 use crate::output::Terminal;
 use crate::output::table::one_line;
 use crate::session::Session;
+use crate::tty::{self, ConsoleEnd, EndSignals, ProcessOwner};
 
 /// Follows the one task of a one-off service.
 struct RunWatch<'a> {
@@ -106,7 +106,7 @@ async fn follow(client: &Client, mut watch: RunWatch<'_>) -> Result<Option<Conso
     let mut signals = EndSignals::catch()?;
     tokio::select! {
         reached = watch.until(|phase| has_started(phase) || !detach && phase == v1::Phase::Starting) => reached?,
-        kind = signals.next() => return Ok(Some(ConsoleEnd::Left(console::killed_by(kind)))),
+        kind = signals.next() => return Ok(Some(ConsoleEnd::Left(tty::killed_by(kind)))),
     }
     if detach {
         return Ok(None);
@@ -119,11 +119,11 @@ async fn follow(client: &Client, mut watch: RunWatch<'_>) -> Result<Option<Conso
         watch.until(has_started).await?;
         if let Some(input) = input {
             // Only a running container has a terminal to resize.
-            let _ = input.send(Input::Resize(console::size())).await;
+            let _ = input.send(Input::Resize(tty::size())).await;
         }
         Ok(())
     };
-    let (mut started, mut joined) = (std::pin::pin!(started), std::pin::pin!(console::join(stream, ProcessOwner::Ctl)));
+    let (mut started, mut joined) = (std::pin::pin!(started), std::pin::pin!(tty::join(stream, ProcessOwner::Ctl)));
     tokio::select! {
         result = &mut started => result.map(|()| joined)?.await.map(Some),
         ended = &mut joined => match ended? {

@@ -73,11 +73,11 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
 
 pub async fn revoke(session: &mut Session, id: &str) -> Result<Exit, Failure> {
     let client = session.client().await?;
-    let is_program =
-        client.tokens().await.is_ok_and(|all| all.tokens.iter().any(|t| t.id == id && t.kind == "program"));
+    let is_bearer = |token: &v1::Token| token.kind == "program" || token.kind.starts_with("console-");
+    let is_bearer = client.tokens().await.is_ok_and(|all| all.tokens.iter().any(|t| t.id == id && is_bearer(t)));
     client.revoke_token(id).await?;
     let effect =
-        if is_program { "it is refused from now on" } else { "those who already joined with it keep their access" };
+        if is_bearer { "it is refused from now on" } else { "those who already joined with it keep their access" };
     session.terminal.say(&format!("token {id} revoked: {effect}"));
     Ok(Exit::Done)
 }

@@ -84,7 +84,7 @@ impl Ssh {
                 break;
             }
             let prompt = || session.terminal.say_inline(&format!("[sudo] password for {}: ", self.destination));
-            let Some(line) = crate::console::hidden_line(prompt) else {
+            let Some(line) = crate::tty::hidden_line(prompt) else {
                 hint = "sudo needs a password there, which ctl asks for only on a terminal";
                 break;
             };

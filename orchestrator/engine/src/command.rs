@@ -13,6 +13,7 @@ use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::model::console::ConsoleChange;
 use super::model::copies::CopyChange;
 use super::model::gateway::GatewayChange;
 use super::model::job::JobStep;
@@ -20,7 +21,7 @@ use super::model::{AlertChange, ArtifactChange, RecoveryStep, SettingsChange};
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
-use super::state::versions::{ALERTS, RECOVERY, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
+use super::state::versions::{ALERTS, CONSOLE, RECOVERY, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
 use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL,
     PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
@@ -202,6 +203,8 @@ pub enum Command {
     StepJobs { steps: Vec<(ServiceKey, JobStep)> },
     /// Changes backup targets, or records and switches copies of volumes.
     ChangeCopies { change: Box<CopyChange> },
+    /// Publishes the console, or changes its links and sessions.
+    ChangeConsole { change: Box<ConsoleChange> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -236,6 +239,12 @@ pub enum Enrolling {
     Server(ServerId),
 }
 
+impl From<ConsoleChange> for Command {
+    fn from(change: ConsoleChange) -> Command {
+        Command::ChangeConsole { change: Box::new(change) }
+    }
+}
+
 impl Command {
     /// Builds `ReportStatuses`, dropping anonymous volumes if this State version does not support them.
     pub fn report_statuses(node: NodeId, mut reports: Vec<(TaskId, TaskStatus)>, version: u32) -> Command {
@@ -263,6 +272,7 @@ impl Command {
             Command::Recover { step: RecoveryStep::Restore { .. } } => FIRST_VERSION,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::UndoProject { .. } => UNDO_TO_SERVED,
+            Command::ChangeConsole { .. } => CONSOLE,
             Command::ChangeAlerts { .. } => ALERTS,
             Command::StepJobs { .. } | Command::ChangeCopies { .. } => SCHEDULES,
             Command::ChangeGateway { change: GatewayChange::Configure(set) } if set.contains_key("health-port") => {

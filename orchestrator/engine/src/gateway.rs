@@ -2,12 +2,14 @@
 
 use proto_model::gateway::{CertificateSource, GatewayTable, ServiceRoute};
 use proto_model::id::ServiceKey;
+use proto_model::identity::pem;
 use proto_model::route::{
     AcmeSettings, Entrypoints, ForwardAuth, GatewaySettings, LocalDns, Route, RouteScheme, is_label_proxy,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::console;
 use crate::local_hosts::local_hosts;
 use crate::model::{Service, Task};
 use crate::networks::{self, aliases};
@@ -36,7 +38,11 @@ pub fn table(state: &State) -> GatewayTable {
     let wanted = crate::certificates::wanted(state);
     let certificates = BTreeMap::from_iter(managed.filter(|(name, _)| wanted.contains(name)).chain(own));
     let served = Vec::from_iter(ours.into_iter().map(|(key, route)| service_route(state, key, route)));
+    let console_servers = gateway.console.as_ref().and_then(|_| console::servers(state)).unwrap_or_default().1;
+    let console_ca = gateway.console.as_ref().and(state.authority()).map(|ca| pem(&ca.certificate));
     GatewayTable {
+        console_servers: console_servers.iter().map(ToString::to_string).collect(),
+        console_ca: console_ca.unwrap_or_default(),
         local_hosts: local_hosts(gateway, served.iter().filter(|served| obstacles.to(&served.route).is_none())),
         settings: GatewaySettings {
             http_port: gateway.settings.http_port.filter(|_| obstacles.http.is_none()),
@@ -63,6 +69,7 @@ pub fn may_differ(before: &State, after: &State) -> bool {
         (routes, service.map(|s| (taken(s), is_label_proxy(&s.spec.container.image))).unwrap_or_default())
     };
     before.gateway() != after.gateway()
+        || after.gateway().console.is_some() && !before.servers().eq(after.servers())
         || State::services_changed(before, after).any(|[old, new]| share(old) != share(new))
 }
 
@@ -104,7 +111,11 @@ pub fn is_ambiguous(candidates: &[&ServiceKey]) -> bool {
 }
 
 fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute {
-    let resolved = state.gateway().resolve(route).into_owned();
+    let resolved = if state.gateway().is_console(key) {
+        console::served(route)
+    } else {
+        state.gateway().resolve(route).into_owned()
+    };
     let service_of = |auth: &ForwardAuth| {
         let service = state.gateway().auth_service(&auth.url).or_else(|| auth_service(state, key, auth));
         Some((auth.url.clone(), service?.clone()))
@@ -118,6 +129,9 @@ fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute
 
 /// The container's port; 0 if the route needs none, or it is not known.
 pub fn port(state: &State, key: &ServiceKey, route: &Route) -> u16 {
+    if state.gateway().is_console(key) {
+        return console::servers(state).map_or(0, |(port, _)| port);
+    }
     let of_image = state.gateway().image_ports.get(key).filter(|_| route.port_from_image);
     of_image.map(|known| known.port).into_iter().chain([route.port]).filter(|port| *port > 0).min().unwrap_or(0)
 }

@@ -11,7 +11,8 @@
 //! 1. Data: `model`, `outcome`, `words` and `state`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
-//!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `gateway`, `isolation`, `images`, `adoption`,
+//!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `console`, `gateway`, `isolation`, `images`,
+//!    `adoption`,
 //!    `dependency`, `jobs` and `copies`.
 //! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
 //!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
@@ -25,6 +26,7 @@ pub mod artifacts;
 pub mod assignment;
 pub mod certificates;
 pub mod command;
+pub mod console;
 pub mod copies;
 mod data_assignment;
 mod dependency;

@@ -1,4 +1,4 @@
-//! Lists the routes of all services, and what keeps the gateway from serving them.
+//! Lists the routes of all services and of the console, and what keeps the gateway from serving them.
 
 use proto_model::id::ServiceKey;
 use proto_model::route::{LabelRoutes, Route, RouteScheme, is_label_proxy};
@@ -57,7 +57,12 @@ pub fn publishes(spec: &ServiceSpec, port: u16) -> bool {
 }
 
 pub fn routes(state: &State) -> impl Iterator<Item = (&ServiceKey, &Route)> {
-    state.services().filter(|s| !s.removing).flat_map(|s| s.spec.routes.iter().map(|route| (&s.key, route)))
+    let console = state.gateway().console.iter().map(|console| (&console.service, &console.route));
+    state
+        .services()
+        .filter(|s| !s.removing)
+        .flat_map(|s| s.spec.routes.iter().map(|route| (&s.key, route)))
+        .chain(console)
 }
 
 /// About how many bytes routes add to that message. It stops counting soon after `limit`.

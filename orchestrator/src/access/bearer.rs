@@ -1,4 +1,4 @@
-//! Programs' tokens, sent as `authorization: Bearer TOKEN` and compared with State on each call.
+//! The tokens of programs and console sessions, sent as `authorization: Bearer TOKEN` and compared with State on each call.
 
 use proto::digest::{same, sha256_hex};
 use proto::join_token::{JoinToken, TokenKind};
@@ -9,6 +9,10 @@ use tonic::codegen::http::{HeaderMap, header};
 use super::Caller;
 use crate::engine::State;
 use crate::engine::model::Grant;
+
+/// A session's token ends with this and the revision that stored it. A server that is behind must not call it revoked:
+/// the page would forget it, and its link is used up.
+pub const SINCE_REVISION: char = '~';
 
 /// A token whose secret was right.
 #[derive(Debug, Clone, Copy)]
@@ -25,10 +29,11 @@ fn unknown() -> Status {
     refused("the token is unknown or was revoked")
 }
 
-/// The program that has this token. Checks neither secret nor expiry: the server that was shown the token does.
-pub(super) fn program(token: u64, state: &State) -> Result<Caller, Status> {
+/// Who has this token. Checks neither secret nor expiry: the server that was shown the token does.
+pub(super) fn holder(token: u64, state: &State) -> Result<Caller, Status> {
     match state.token(token).map(|token| token.grant.clone()) {
         Some(Grant::Program { name, role, project }) => Ok(Caller::Program { token, name, role, project }),
+        Some(Grant::ConsoleSession { user, .. }) => Ok(Caller::Console { token, user }),
         _ => Err(unknown()),
     }
 }
@@ -41,13 +46,18 @@ impl Bearer {
         let Some(value) = headers.get(header::AUTHORIZATION) else { return Ok(None) };
         let words = value.to_str().ok().and_then(|text| text.split_once(' '));
         let words = words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let shown = words.and_then(|(_, text)| JoinToken::read(text, TokenKind::Program).ok());
+        let text = words.unwrap_or_default().1;
+        let (text, since) = text.split_once(SINCE_REVISION).unwrap_or((text, ""));
+        if since.parse().is_ok_and(|since: u64| state.revision().0 < since) {
+            return Err(Status::unavailable("this server has not learned of the session yet; ask again"));
+        }
+        let shown = JoinToken::read(text, TokenKind::Program).ok();
         let shown = shown.ok_or_else(|| refused("`authorization` must be `Bearer` and a whole program token"))?;
         let known = state.token(shown.id).filter(|t| same(t.hash.as_bytes(), sha256_hex(&shown.secret).as_bytes()));
         known.map(|token| Some(Bearer { id: token.id, expires: token.expires })).ok_or_else(unknown)
     }
 
     pub(super) fn caller(self, state: &State, now: Wall) -> Result<Caller, Status> {
-        if now < self.expires { program(self.id, state) } else { Err(refused("the token has expired")) }
+        if now < self.expires { holder(self.id, state) } else { Err(refused("the token has expired")) }
     }
 }

@@ -36,9 +36,17 @@ pub struct CallContext {
     from: String,
 }
 
+/// Marks a request that came through the published console.
+#[derive(Debug, Clone, Copy)]
+pub struct ViaGateway {
+    /// The browser's address, as the gateway gives it. Anybody who reaches the server can claim one.
+    pub client: Option<std::net::IpAddr>,
+}
+
 fn origin(extensions: &Extensions) -> String {
     if let Some(peer) = extensions.get::<Arc<TlsPeer>>() {
-        return peer.address.to_string();
+        let client = extensions.get::<ViaGateway>().and_then(|via| via.client);
+        return client.map_or_else(|| peer.address.to_string(), |client| format!("{} for {client}", peer.address));
     }
     match extensions.get::<UdsConnectInfo>().and_then(|info| info.peer_cred) {
         Some(user) => match user.pid() {
@@ -71,6 +79,12 @@ impl CallContext {
         let path = request.uri().path().to_owned();
         let bearer = authenticator.bearer(request.headers())?;
         let caller = authenticator.caller(bearer, certificate.as_deref(), on_behalf_of.as_ref(), &path)?;
+        // Publishing the console must not open the API to tokens that a firewall keeps from it.
+        if request.extensions().get::<ViaGateway>().is_some()
+            && !matches!(caller, Caller::Console { .. } | Caller::Nobody)
+        {
+            return Err(Status::unauthenticated("this address takes only sessions of the console; sign in"));
+        }
         if let (Some(peer), Some(_)) = (peer, bearer) {
             peer.promote();
         }

@@ -8,6 +8,7 @@ use tonic::Status;
 use tonic::metadata::MetadataValue;
 
 use super::hears;
+use crate::engine::model::ConsoleUser;
 use crate::engine::{Rejection, State};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +29,11 @@ pub enum Caller {
         name: OperatorName,
         role: Option<OperatorRole>,
         project: Option<ProjectName>,
+    },
+    /// Somebody who has signed in to the published console.
+    Console {
+        token: u64,
+        user: ConsoleUser,
     },
     Nobody,
 }
@@ -117,6 +123,7 @@ impl Caller {
         match self {
             Caller::Operator { role, .. } => Some(*role),
             Caller::Program { role, .. } => *role,
+            Caller::Console { user, .. } => Some(user.role),
             _ => None,
         }
     }
@@ -130,6 +137,7 @@ impl Caller {
         match self {
             Caller::Operator { role: OperatorRole::Deployer | OperatorRole::Viewer, project, .. } => project.as_ref(),
             Caller::Program { project, .. } => project.as_ref(),
+            Caller::Console { user, .. } => user.project.as_ref(),
             _ => None,
         }
     }
@@ -143,6 +151,7 @@ impl std::fmt::Display for Caller {
             Caller::Agent(id) => write!(f, "agent/{id}"),
             Caller::Operator { name, .. } => write!(f, "operator/{name}"),
             Caller::Program { name, .. } => write!(f, "program/{name}"),
+            Caller::Console { user, .. } => write!(f, "console/{}", user.name),
             Caller::Nobody => f.write_str("a caller without a certificate"),
         }
     }

@@ -42,7 +42,7 @@ pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
         _ => {}
     }
     if let Some(token) = asker.who.strip_prefix(PROGRAM).and_then(|id| u64::from_str_radix(id, 16).ok()) {
-        return super::bearer::program(token, state);
+        return super::bearer::holder(token, state);
     }
     let subject: Subject = asker.who.parse().map_err(|e| Status::invalid_argument(format!("{WHO}: {e}")))?;
     let revoked = || Status::unauthenticated(format!("{subject} was revoked; join again with a fresh token"));
@@ -71,7 +71,7 @@ pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardErro
 
 /// Header value for a caller without a certificate.
 pub(super) const NOBODY: &str = "nobody";
-/// Precedes the id of a program's token: names of programs are not unique.
+/// Precedes the id of a bearer token: the names of their holders are not unique.
 const PROGRAM: &str = "program-token/";
 
 impl Caller {
@@ -90,7 +90,7 @@ impl Caller {
     pub(crate) fn for_servers(&self) -> String {
         match self {
             Caller::Nobody => NOBODY.to_owned(),
-            Caller::Program { token, .. } => format!("{PROGRAM}{token:016x}"),
+            Caller::Program { token, .. } | Caller::Console { token, .. } => format!("{PROGRAM}{token:016x}"),
             other => other.to_string(),
         }
     }

@@ -87,7 +87,8 @@ where
             }
         };
         request.extensions_mut().insert(context.clone());
-        if !context.is_direct() {
+        // The answer to `SignOut` comes after its caller has lost all permissions.
+        if !context.is_direct() || context.name() == "SignOut" {
             return Box::pin(self.inner.call(request));
         }
         let (of_request, of_response) = (context.clone().ended(), context.ended());

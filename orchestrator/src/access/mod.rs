@@ -22,7 +22,8 @@ pub mod rights;
 mod scope;
 mod server_admission;
 
-pub use call_context::CallContext;
+pub use bearer::SINCE_REVISION;
+pub use call_context::{CallContext, ViaGateway};
 pub use caller::{Caller, removed};
 pub use delegation::may_still;
 pub use gate::Gate;

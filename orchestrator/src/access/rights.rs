@@ -197,6 +197,18 @@ calls! {
         ListVolumes          No  No  Yes Own Own No  Leader       ListVolumesRequest      |r| Filter(&mut r.project);
         CheckHosts           No  No  Yes No  No  No  Leader       CheckHostsRequest       |_| Nothing;
     }
+    "wherry.v1.Console" {
+        GetCaller            No  No  Yes Yes Yes No  Here         GetCallerRequest        |_| Nothing;
+        GetReleases          No  No  Yes Own Own No  Leader       GetReleasesRequest      |r| Filter(&mut r.project);
+        OpenTerminal         No  No  Yes Own No  No  LeaderWatch  OpenTerminalRequest     |r| service(r.service.as_ref());
+        WriteTerminal        No  No  Yes Own No  No  Leader       WriteTerminalRequest    |_| Nothing;
+        GetPublication       No  No  Yes No  No  No  Leader       GetPublicationRequest   |_| Nothing;
+        Publish              No  No  Yes No  No  No  Leader       PublishRequest          |_| Nothing;
+        CreateLink           No  No  Yes No  No  No  Leader       CreateLinkRequest       |_| Nothing;
+        BeginSignIn          No  No  Yes Yes Yes Yes Leader       BeginSignInRequest      |_| Nothing;
+        SignIn               No  No  Yes Yes Yes Yes Leader       SignInRequest           |_| Nothing;
+        SignOut              No  No  Yes Yes Yes No  Leader       SignOutRequest          |_| Nothing;
+    }
     "wherry.v1.Recovery" {
         Backup               No  No  Yes No  No  No  LeaderWatch  BackupRequest           |_| Nothing;
         GetAdoption          No  No  Yes No  No  No  Leader       GetAdoptionRequest      |_| Nothing;
@@ -307,7 +319,7 @@ pub fn right(caller: &Caller, call: &str) -> Right {
         Caller::Server(_) => row.server,
         Caller::Agent(_) => row.agent,
         Caller::Program { project: None, .. } if call.starts_with(METRICS) => Yes,
-        Caller::Operator { .. } | Caller::Program { .. } => match caller.role() {
+        Caller::Operator { .. } | Caller::Program { .. } | Caller::Console { .. } => match caller.role() {
             Some(OperatorRole::Admin) => row.admin,
             Some(OperatorRole::Deployer) => row.deployer,
             Some(OperatorRole::Viewer) => row.viewer,
@@ -355,7 +367,7 @@ mod tests {
                     let found = route(&path);
                     let wanted = match (method.client_streaming(), method.server_streaming()) {
                         _ if service.name() == "Servers" && method.name() != "Announce" => CallRoute::Here,
-                        _ if method.name() == "MakeChanges" => CallRoute::Here,
+                        _ if ["MakeChanges", "GetCaller"].contains(&method.name()) => CallRoute::Here,
                         (true, _) => CallRoute::LeaderStream,
                         (false, true) => CallRoute::LeaderWatch,
                         (false, false) if found == CallRoute::Command => found,

@@ -21,12 +21,19 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 #[tonic::async_trait]
 impl History for Api {
     async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Answer<v1::GetUsageResponse> {
-        let (mut answers, mut all) = (self.ask_nodes(Action::Usage(admit(request)?)), v1::GetUsageResponse::default());
+        let request = admit(request)?;
+        let (mut answers, mut all) = (self.ask_nodes(Action::Usage(request.clone())), v1::GetUsageResponse::default());
+        // The agents of version 0.2.0 answer for the whole project.
+        let is_asked = |series: &v1::UsageSeries| {
+            request.service.is_empty() || series.service.as_ref().is_none_or(|key| key.service == request.service)
+        };
         while let Some((node, answer)) = answers.next().await {
             let problems = match answer {
                 Ok(Output::Usage(usage)) => {
                     let named = |series| v1::UsageSeries { node: node.info.id.to_string(), ..series };
-                    all.series.extend(usage.series.into_iter().map(named));
+                    all.series.extend(usage.series.into_iter().filter(is_asked).map(named));
+                    let named = |series| v1::TrafficSeries { node: node.info.id.to_string(), ..series };
+                    all.traffic.extend(usage.traffic.into_iter().map(named));
                     all.notes.extend(usage.notes.iter().map(|note| format!("node {}: {note}", node.info.hostname)));
                     usage.problems
                 }

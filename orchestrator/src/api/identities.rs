@@ -158,6 +158,12 @@ fn words(grant: &Grant) -> [String; 4] {
             project.as_ref().map(ToString::to_string).unwrap_or_default(),
             name.to_string(),
         ],
+        Grant::ConsoleLink(user) | Grant::ConsoleSession { user, .. } => [
+            if matches!(grant, Grant::ConsoleLink(_)) { "console-link" } else { "console-session" }.to_owned(),
+            user.role.as_str().to_owned(),
+            user.project.as_ref().map(ToString::to_string).unwrap_or_default(),
+            user.name.clone(),
+        ],
         Grant::Server => ["server".to_owned(), String::new(), String::new(), String::new()],
         Grant::Operator { role, project, name } => [
             "operator".to_owned(),

@@ -8,6 +8,7 @@ mod artifacts;
 mod audit;
 mod blobs;
 mod changes;
+mod console;
 mod copies;
 mod deployment;
 mod difference;
@@ -84,6 +85,8 @@ pub struct Api {
     views: views::Views,
     announced: blobs::AnnouncedBlobs,
     audited_forwards: streams::AuditedForwards,
+    terminals: console::Terminals,
+    openid: Arc<crate::openid::RelyingParty>,
     /// Forwards changes from a `MakeChanges` stream to the leader.
     forward: Forward,
     /// Cancelled on shutdown.
@@ -139,6 +142,8 @@ impl Api {
             trouble,
             views,
             announced: Default::default(),
+            terminals: Default::default(),
+            openid: Default::default(),
             forward,
             stop,
         }
@@ -269,6 +274,9 @@ impl Control for Api {
                 let is_over = answer.is_err();
                 if sender.send(answer).await.is_err() || is_over {
                     return;
+                }
+                if request.tasks.is_some() {
+                    tokio::time::sleep(snapshot::FILTERED_EVERY).await;
                 }
                 tokio::select! {
                     changed = states.changed() => if changed.is_err() { return },

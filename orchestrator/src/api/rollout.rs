@@ -83,7 +83,7 @@ fn releases(project: &Project, service: &Service) -> Vec<v1::Release> {
     views
 }
 
-fn release_view(project: &Project, service: &Service, release: &Release, spec: &ServiceSpec) -> v1::Release {
+pub(super) fn release_view(project: &Project, service: &Service, release: &Release, spec: &ServiceSpec) -> v1::Release {
     let present = service.rollout.as_ref().filter(|r| r.release == release.number);
     let noted = release.outcomes.get(&service.key.service).map(|n| n.split_once(": ").unwrap_or((n, "")));
     let taken_back = project.releases.iter().find_map(|later| match &later.origin {
@@ -107,7 +107,7 @@ fn release_view(project: &Project, service: &Service, release: &Release, spec: &
     }
 }
 
-fn origin_words(origin: &Origin) -> String {
+pub(super) fn origin_words(origin: &Origin) -> String {
     match origin {
         Origin::Applied => "applied".to_owned(),
         Origin::Restarted { .. } => "restarted".to_owned(),

@@ -17,6 +17,9 @@ use crate::engine::overlay::overlay_nodes;
 use crate::engine::placement::FreeCapacity;
 use crate::engine::slot_set::SlotSet;
 
+/// The least time between two snapshots of a watch with a `TaskFilter`.
+pub(super) const FILTERED_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
+
 /// The whole cluster, or one project. `wall` is the current time, from which clients compute ages.
 pub(super) fn snapshot(
     state: &State,
@@ -31,6 +34,7 @@ pub(super) fn snapshot(
     };
     let wanted = |name: &ProjectName| project.as_ref().is_none_or(|p| p == name);
     let ledger = FreeCapacity::of(state);
+    let (tasks, more_tasks) = tasks(state, &wanted, request.tasks.as_ref());
     Ok(v1::Snapshot {
         revision: state.revision().0,
         at_unix_ms: wall.max(state.wall()).0,
@@ -40,7 +44,8 @@ pub(super) fn snapshot(
             .filter(|s| wanted(&s.key.project))
             .map(|s| (*views.service(state, s, service_view)).clone())
             .collect(),
-        tasks: tasks(state, &wanted),
+        tasks,
+        more_tasks,
         nodes: state
             .nodes()
             .zip(overlay_nodes(state))
@@ -115,10 +120,27 @@ fn published_ports(state: &State, service: &Service) -> Vec<v1::PublishedPort> {
     ports
 }
 
-/// In order of service, slot and id.
-fn tasks(state: &State, wanted: &dyn Fn(&ProjectName) -> bool) -> Vec<v1::Task> {
-    let services = state.services().filter(|s| wanted(&s.key.project));
-    services.flat_map(|s| state.tasks_of(&s.key).map(|t| task_view(state, s, t))).collect()
+/// In order of service, slot and id, with the number of those beyond the filter's limit.
+fn tasks(
+    state: &State,
+    wanted: &dyn Fn(&ProjectName) -> bool,
+    filter: Option<&v1::TaskFilter>,
+) -> (Vec<v1::Task>, u32) {
+    let service = filter.and_then(|filter| filter.service.as_ref());
+    let node = filter.filter(|filter| !filter.node.is_empty()).map(|filter| filter.node.parse::<NodeId>().ok());
+    let services =
+        state.services().filter(|s| wanted(&s.key.project) && service.is_none_or(|key| *key == (&s.key).into()));
+    let all = services.flat_map(|s| state.tasks_of(&s.key).map(move |t| (s, t)));
+    let mut chosen = Vec::from_iter(all.filter(|(_, t)| node.is_none_or(|node| node == Some(t.node))).enumerate());
+    let more = filter.map_or(0, |filter| chosen.len().saturating_sub(filter.limit as usize));
+    if more > 0 {
+        let is_well =
+            |t: &Task| (t.status.is_ready() || t.is_complete()) && state.node(t.node).is_some_and(|n| n.is_up());
+        chosen.sort_by_cached_key(|(_, (_, task))| is_well(task));
+        chosen.truncate(chosen.len() - more);
+        chosen.sort_by_key(|(place, _)| *place);
+    }
+    (chosen.into_iter().map(|(_, (s, t))| task_view(state, s, t)).collect(), more as u32)
 }
 
 fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {

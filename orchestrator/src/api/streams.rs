@@ -105,13 +105,25 @@ impl Api {
         let Some((action, detail)) = open.action.as_ref().and_then(|action| Some((action, detail(action)?))) else {
             return Err(Status::invalid_argument("`open` must have the action that the call is named after"));
         };
+        let (node, _, host) = self.open_audited(&call, &open, action, detail).await?;
+        Ok(Response::new(self.relay(inputs, node, host)))
+    }
+
+    /// Opens an admitted stream into a task. Also returns the task's slot, and the name of its node.
+    pub(super) async fn open_audited(
+        &self,
+        call: &CallContext,
+        open: &v1::StreamOpen,
+        action: &Action,
+        detail: String,
+    ) -> Result<(NodeStream, u32, String), Status> {
         let key = required("service", open.service.clone()).map_err(invalid)?;
         let state = self.present();
         let task = choose(&state, &key, open.slot, action)?;
         let host = state.node(task.node).map(|node| node.info.hostname.clone()).unwrap_or_default();
-        self.audit_stream(&call, &task, action, detail).await?;
-        let opened = self.switchboard.open_stream(task.node, v1::StreamOpen { task: task.id.0, ..open }).await;
-        Ok(Response::new(self.relay(inputs, opened.map_err(|error| error.status(&host))?, host)))
+        self.audit_stream(call, &task, action, detail).await?;
+        let opened = self.switchboard.open_stream(task.node, v1::StreamOpen { task: task.id.0, ..open.clone() }).await;
+        Ok((opened.map_err(|error| error.status(&host))?, task.slot.0, host))
     }
 
     async fn audit_stream(

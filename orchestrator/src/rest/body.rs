@@ -13,6 +13,8 @@ use crate::errors;
 
 /// Twice the largest project.
 const MAX_BYTES: usize = 2 << 20;
+/// For the calls that need no token.
+const PUBLIC_MAX_BYTES: usize = 16 << 10;
 const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
@@ -23,14 +25,15 @@ impl SharedBody {
         SharedBody(Arc::new(Mutex::new(body)))
     }
 
-    pub(super) async fn read(self) -> Result<Vec<u8>, Status> {
+    pub(super) async fn read(self, is_public: bool) -> Result<Vec<u8>, Status> {
+        let max_bytes = if is_public { PUBLIC_MAX_BYTES } else { MAX_BYTES };
         let mut body = self.0.lock().await;
         let mut whole = Vec::new();
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|_| Status::invalid_argument("the body did not arrive whole; send it again"))?;
             whole.extend_from_slice(&frame.into_data().unwrap_or_default());
-            if whole.len() > MAX_BYTES {
-                return Err(errors::too_large(&format!("a body may have at most {MAX_BYTES} bytes")));
+            if whole.len() > max_bytes {
+                return Err(errors::too_large(&format!("a body may have at most {max_bytes} bytes")));
             }
         }
         Ok(whole)

@@ -4,6 +4,7 @@
 //! Decides nothing: rights, audit, forwarding and validation are those of the gRPC call.
 
 mod body;
+mod console;
 mod from_json;
 mod openapi;
 mod request;
@@ -56,9 +57,10 @@ where
         self.0.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let is_for_console = console::enter(&mut request);
         let kind = request.headers().get(header::CONTENT_TYPE);
-        if kind.is_some_and(|kind| kind.as_bytes().starts_with(GRPC.as_bytes())) {
+        if !is_for_console && kind.is_some_and(|kind| kind.as_bytes().starts_with(GRPC.as_bytes())) {
             return Either::Left(self.0.call(request));
         }
         let request = request.map(SharedBody::new);
@@ -66,6 +68,9 @@ where
         let at_once = |response| Either::Right(std::future::ready(Ok(response)));
         let response = match routes::find(request.method(), path) {
             Ok(route) => Either::Left(translate(Some(route), self.0.call(request::to_grpc(route, request)))),
+            Err(allowed) if is_for_console => {
+                at_once(console::file(&request).unwrap_or_else(|| response::no_route(&allowed)))
+            }
             Err(_) if path.starts_with(METRICS) => {
                 Either::Left(translate(None, self.0.call(request.map(|_| Body::empty()))))
             }

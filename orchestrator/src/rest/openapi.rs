@@ -67,7 +67,8 @@ impl Schemas {
             (Right::No, _) => "deployer",
             _ => "viewer",
         };
-        let text = format!("{}\n\nNeeds the role `{role}`.", comment(&call.parent_file(), call.path()));
+        let needs = if route.is_public() { String::new() } else { format!("\n\nNeeds the role `{role}`.") };
+        let text = comment(&call.parent_file(), call.path()) + &needs;
         let output = self.message(&call.output());
         let success = if call.is_server_streaming() {
             let text = format!("Events whose data is a {}; the last is named `end` or `error`.", call.output().name());
@@ -86,6 +87,9 @@ impl Schemas {
         });
         if route.has_body() {
             operation["requestBody"] = json!({"content": {JSON: {"schema": self.message(&call.input())}}});
+        }
+        if route.is_public() {
+            operation["security"] = json!([]);
         }
         operation
     }

@@ -99,6 +99,11 @@ impl Route {
         self.segments.len() == parts.len() && self.segments.iter().zip(parts).all(fits)
     }
 
+    /// Whether it needs no token.
+    pub(super) fn is_public(&self) -> bool {
+        self.rights.nobody == Right::Yes
+    }
+
     /// Whether the description puts the fields into a body, and not into the query.
     pub(super) fn has_body(&self) -> bool {
         !matches!(self.method, Method::GET | Method::DELETE)

@@ -7,6 +7,7 @@ use proto::limits::{MESSAGE_MAX_BYTES, PEER_MESSAGE_MAX_BYTES};
 use proto::v1::agent_streams_server::AgentStreamsServer;
 use proto::v1::agents_server::AgentsServer;
 use proto::v1::alerts_server::AlertsServer;
+use proto::v1::console_server::ConsoleServer;
 use proto::v1::control_server::ControlServer;
 use proto::v1::copies_server::CopiesServer;
 use proto::v1::enrolment_server::EnrolmentServer;
@@ -52,6 +53,8 @@ const KEEPALIVE_ANSWER_S: u64 = 10;
 const STREAMS_MAX: u32 = 1024;
 /// Maximum message size for the enrolment service, which accepts unauthenticated callers.
 const ENROLMENT_MESSAGE_MAX_BYTES: usize = 16 * 1024;
+/// The same for the console's service, whose largest message is text for a terminal.
+const CONSOLE_MESSAGE_MAX_BYTES: usize = 65 * 1024;
 
 /// The protobuf descriptors of all served gRPC services.
 pub(super) const SCHEMAS: [&[u8]; 4] = [
@@ -191,6 +194,8 @@ fn with_api(routes: Routes, api: Api) -> Routes {
     let routes = routes.add_service(CopiesServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(AlertsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(ProjectsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
+    let routes =
+        routes.add_service(ConsoleServer::new(api.clone()).max_decoding_message_size(CONSOLE_MESSAGE_MAX_BYTES));
     let routes = routes.add_service(crate::api::metrics::MetricsPages(api.clone()));
     routes.add_service(services).add_service(history).add_service(tasks).add_service(control(api))
 }

@@ -6,6 +6,11 @@ use std::collections::BTreeMap;
 use crate::id::ServiceKey;
 use crate::route::{AcmeChallenge, GatewaySettings, Route};
 
+/// The published console's route is listed under this name. No such service exists.
+pub const CONSOLE_SERVICE: &str = "wherry-console/console";
+/// Servers answer for the console below this path.
+pub const CONSOLE_PATH: &str = "/console";
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GatewayTable {
@@ -21,6 +26,12 @@ pub struct GatewayTable {
     /// The hosts that containers resolve to their own node: those of one project, or of all where that is empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub local_hosts: BTreeMap<String, String>,
+    /// The IP addresses to which the route of `CONSOLE_SERVICE` leads; empty unless the console is published.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub console_servers: Vec<String>,
+    /// The cluster's CA certificate in PEM, against which those servers are checked.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub console_ca: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -211,6 +211,14 @@ impl fmt::Display for ServiceKey {
     }
 }
 
+impl FromStr for ServiceKey {
+    type Err = IdError;
+    fn from_str(s: &str) -> Result<Self, IdError> {
+        let (project, service) = s.split_once('/').unwrap_or(("", s));
+        Ok(ServiceKey { project: project.parse()?, service: service.parse()? })
+    }
+}
+
 /// A client id and sequence number, used to deduplicate retried changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {

@@ -52,7 +52,9 @@ mirror!(GatewayTable {
     certificates: list,
     challenges: list,
     health_port: port_or_zero,
-    local_hosts: same
+    local_hosts: same,
+    console_servers: same,
+    console_ca: same
 });
 mirror!(ServiceRoute { service: message, route: message, auth_services: map });
 mirror!(CertificateSource { name: same, blobs: same });

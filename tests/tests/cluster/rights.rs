@@ -83,6 +83,7 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
             v1::ChangeLifecycleRequest { project: project.into(), ..Default::default() }.encode_to_vec()
         }
         "Run" => v1::RunRequest { service, ..Default::default() }.encode_to_vec(),
+        "OpenTerminal" => v1::OpenTerminalRequest { service, ..Default::default() }.encode_to_vec(),
         "GetContainer" => v1::GetContainerRequest { service }.encode_to_vec(),
         "GetGateway" => v1::GetGatewayRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "GetUsage" => v1::GetUsageRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
@@ -98,9 +99,8 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
             v1::WatchEventsRequest { project: project.into(), once: true, ..Default::default() }.encode_to_vec()
         }
         // In these, the project is the first field, and in the next the second.
-        "GetSettings" | "GetDeployment" | "RevealLogin" | "KeepArtifact" | "ImportBuild" | "PullImage" => {
-            v1::GetSettingsRequest { project: project.into() }.encode_to_vec()
-        }
+        "GetReleases" | "GetSettings" | "GetDeployment" | "RevealLogin" | "KeepArtifact" | "ImportBuild"
+        | "PullImage" => v1::GetSettingsRequest { project: project.into() }.encode_to_vec(),
         "SetPermissions" | "PutLogin" | "RemoveLogin" | "PutSecret" | "RemoveSecret" => {
             v1::SetPermissionsRequest { project: project.into(), ..Default::default() }.encode_to_vec()
         }

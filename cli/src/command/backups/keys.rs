@@ -9,10 +9,10 @@ use zeroize::Zeroizing;
 
 use crate::args::TargetAddArgs;
 use crate::command::stored;
-use crate::console;
 use crate::exit::{Failure, cannot};
 use crate::platform::files;
 use crate::session::Session;
+use crate::tty;
 
 const FILE_MAX_BYTES: usize = 64 << 10;
 const PASSWORD_BYTES: usize = 32;
@@ -21,7 +21,7 @@ const PASSWORD_BYTES: usize = 32;
 pub(super) fn read_password(session: &mut Session, file: &Path) -> Result<String, Failure> {
     let bytes = if file.as_os_str() != "-" {
         read(session, file)?
-    } else if let Some(typed) = console::hidden_line(|| session.terminal.say_inline("Password: ")) {
+    } else if let Some(typed) = tty::hidden_line(|| session.terminal.say_inline("Password: ")) {
         session.terminal.say("");
         typed
     } else {

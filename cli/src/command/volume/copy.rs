@@ -26,12 +26,12 @@ use crate::client::streams::TaskStream;
 use crate::command::copy_progress::{self, say_previous};
 use crate::command::delete::agree;
 use crate::command::readiness::WaitGoal;
-use crate::console::{self, EndSignals};
 use crate::exit::{Exit, Failure};
 use crate::output::volumes;
 use crate::platform::files;
 use crate::session::Session;
 use crate::time::now_ms;
+use crate::tty::{self, EndSignals};
 
 const PROLONG_EVERY: Duration = Duration::from_secs(8);
 /// A lock that was not prolonged for so long may have expired; the cluster keeps it for 30 s.
@@ -278,7 +278,7 @@ async fn locked(
     let ended = tokio::select! {
         lost = prolong(volumes) => lost,
         ended = Box::pin(stopped) => ended,
-        kind = signals.next() => Err(Failure::new(console::killed_by(kind), "the copy was interrupted")),
+        kind = signals.next() => Err(Failure::new(tty::killed_by(kind), "the copy was interrupted")),
     };
     // If this fails, the lock ends by itself.
     let _ = change_all(volumes, VolumeAction::Unlock).await;
@@ -290,7 +290,7 @@ async fn unlocked(session: &mut Session, work: impl Future<Output = Result<(), F
     session.terminal.say("the node copies the volume first; its tasks are paused only for the last changes");
     tokio::select! {
         ended = Box::pin(work) => ended,
-        kind = signals.next() => Err(Failure::new(console::killed_by(kind), "the copy was interrupted")),
+        kind = signals.next() => Err(Failure::new(tty::killed_by(kind), "the copy was interrupted")),
     }
 }
 

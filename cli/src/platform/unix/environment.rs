@@ -18,6 +18,12 @@ pub fn missing_variables(_working_dir: &Path) -> BTreeMap<String, String> {
     BTreeMap::new()
 }
 
+/// The program that opens a file as a double click does; `None` without a desktop.
+pub fn file_opener() -> Option<&'static str> {
+    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
+    if cfg!(target_os = "macos") { Some("open") } else { has_desktop.then_some("xdg-open") }
+}
+
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }

@@ -22,6 +22,11 @@ pub fn enable_escapes() -> bool {
     std::env::var_os("TERM").is_some_and(|term| term != "dumb")
 }
 
+/// Whether the shell runs this process as a background job, which is stopped if it reads the terminal.
+pub fn is_in_background() -> bool {
+    termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp())
+}
+
 /// Columns and lines; `None` if it is no terminal.
 pub fn size(stream: impl Stream) -> Option<(usize, usize)> {
     termios::tcgetwinsize(stream).ok().map(|size| (size.ws_col.into(), size.ws_row.into()))

@@ -21,6 +21,11 @@ pub fn missing_variables(working_dir: &Path) -> BTreeMap<String, String> {
     paths.into_iter().filter_map(|(name, path)| Some((name.to_owned(), path?.to_str()?.to_owned()))).collect()
 }
 
+/// The program that opens a file as a double click does.
+pub fn file_opener() -> Option<&'static str> {
+    Some("explorer.exe")
+}
+
 pub fn is_root() -> bool {
     false
 }

@@ -44,6 +44,11 @@ pub fn enable_escapes() -> bool {
     std::env::var_os("TERM").map_or(is_enabled, |term| term != "dumb")
 }
 
+/// Whether the shell runs this process as a background job, which is stopped if it reads the terminal.
+pub fn is_in_background() -> bool {
+    false
+}
+
 /// Columns and lines; `None` if it is no console.
 pub fn size(stream: impl Stream) -> Option<(usize, usize)> {
     let window = screen_buffer_info(stream).ok()?.window_rect();

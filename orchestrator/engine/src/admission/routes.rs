@@ -22,6 +22,9 @@ fn field(service: &ServiceName, route: &Route) -> String {
 
 pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
     problems.extend(taken_port(state, spec).or_else(|| taken_labels(state, spec)));
+    if let Some(problem) = taken_by_console(state, spec) {
+        return problems.push(problem);
+    }
     if routes_of(spec).next().is_none() {
         return;
     }
@@ -76,13 +79,24 @@ fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProble
     }
 }
 
+/// Any page under the console's host could read its sessions. Labels count even while they are left to another proxy.
+fn taken_by_console(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
+    let console = state.gateway().console.as_ref()?;
+    if spec.name == console.service.project {
+        return Some(problem("name", "the published console uses this name", "choose another name for the project"));
+    }
+    let (service, route) = routes_of(spec).find(|(_, route)| route.claims().contains(&console.host))?;
+    let message = format!("host {} belongs to the console", console.host);
+    Some(problem(&field(service, route), &message, "choose another host"))
+}
+
 /// Other projects' routes for public names. Labels count once ACME is on: before, they may be waiting for their proxy.
 fn public_routes<'a>(state: &'a State, spec: &ProjectSpec) -> impl Iterator<Item = (&'a ServiceKey, &'a Route)> {
     let counts_labels = state.gateway().settings.acme.directory.is_some() && Obstacles::of(state).labels.is_none();
     routes(state).filter(move |(key, route)| {
         key.project != spec.name
             && (counts_labels || !route.from_labels)
-            && !route.claims().iter().all(|host| is_local_name(host))
+            && (state.gateway().is_console(key) || !route.claims().iter().all(|host| is_local_name(host)))
     })
 }
 

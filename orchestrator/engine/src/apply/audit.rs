@@ -111,6 +111,10 @@ fn what(command: &Command) -> Option<What> {
             let (call, project, object, detail) = super::alerts::describe(change)?;
             about(call, project, object, detail)
         }
+        Command::ChangeConsole { change } => {
+            let (call, object, detail) = super::console::describe(change);
+            about(call, "", object, detail)
+        }
         Command::ChangeCopies { change } => {
             let (call, name, detail) = super::backup_targets::describe(change)?;
             about(call, "", format!("backup-target/{name}"), detail)
@@ -123,6 +127,7 @@ fn what(command: &Command) -> Option<What> {
                     let of = project.as_ref().map(|project| format!(" of {project}")).unwrap_or_default();
                     format!("program {name}{}{of}", role.map(|role| format!(", {}", role.as_str())).unwrap_or_default())
                 }
+                Grant::ConsoleLink(user) | Grant::ConsoleSession { user, .. } => user.to_string(),
                 Grant::Server => "server".to_owned(),
                 Grant::Operator { role, project, name } => match project {
                     Some(project) => format!("operator {name}, {} of {project}", role.as_str()),

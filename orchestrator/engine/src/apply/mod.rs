@@ -5,8 +5,12 @@
 mod alerts;
 mod artifact;
 mod audit;
+mod author;
 mod backup_targets;
 mod conditions;
+mod console;
+#[cfg(test)]
+mod console_tests;
 mod failover;
 mod gateway;
 mod identity;
@@ -70,12 +74,14 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
     state.revision.0 += 1;
     let services = state.services.clone();
+    let release = author::release_of(state, &stamped.command);
     let outcome = match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
         Some(project) => restricted::within(state, project, &stamped.command, dispatch),
         None => dispatch(state, &stamped.command),
     };
     jobs::follow_services(state, &services);
     if let Some(by) = &stamped.by {
+        author::record(state, by, &stamped.command, release);
         audit::record(state, by, &stamped.command, &outcome);
     }
     if let Some(request) = request {
@@ -141,6 +147,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::SteerRollout { service, how } => rollout::steer(state, service, *how),
         Command::UndoProject { project, to } => undo::project(state, project, *to),
         Command::ChangeAlerts { change } => alerts::change(state, change),
+        Command::ChangeConsole { change } => console::change(state, change),
         Command::StepJobs { steps } => jobs::step(state, steps),
         Command::ChangeCopies { change } => volume::change_copies(state, change),
         // Unreachable: handled before the version check above.

@@ -270,7 +270,15 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
     let mut releases = present.map(|p| p.releases.clone()).unwrap_or_default();
     let name = spec.name.clone();
     let spec = Arc::new(spec);
-    releases.push(Release { number, at: state.wall, spec, origin, outcomes: BTreeMap::new(), accepted: false });
+    releases.push(Release {
+        number,
+        at: state.wall,
+        spec,
+        origin,
+        outcomes: BTreeMap::new(),
+        accepted: false,
+        author: String::new(),
+    });
     if releases.len() > RELEASES_KEPT {
         releases.remove(0);
     }

@@ -57,7 +57,10 @@ fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: W
     }
     let child_kills = found.task.status.child_kills().filter(|_| found.is_for_memory);
     let name = format!("{}.{}", service.key.service, found.task.slot);
-    let cause = child_kills.cloned().unwrap_or_else(|| describe_earlier_run(state, found.task, wall));
+    let cause = child_kills.cloned().unwrap_or_else(|| match has_earlier_run(state, found.task) {
+        true => describe_earlier_run(state, found.task, wall),
+        false => format!("it replaces a task that kept failing; see `ctl logs --previous {}`", service.key),
+    });
     Explanation {
         now: told.now,
         detail: told.detail.into_iter().filter(|line| !line.ends_with(&cause)).collect(),

@@ -9,6 +9,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::console::PublishedConsole;
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GatewayState {
@@ -24,6 +26,9 @@ pub struct GatewayState {
     /// By name. Since State version 11.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub middlewares: OrdMap<String, Arc<NamedMiddleware>>,
+    /// Since State version 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<Arc<PublishedConsole>>,
 }
 
 /// A middleware that an admin has defined for the routes of all projects.
@@ -111,6 +116,11 @@ pub enum GatewayChange {
 }
 
 impl GatewayState {
+    /// Whether the published console's route is listed under this name.
+    pub fn is_console(&self, key: &ServiceKey) -> bool {
+        self.console.as_ref().is_some_and(|console| console.service == *key)
+    }
+
     /// The route as nodes get it.
     pub fn resolve<'a>(&self, route: &'a Route) -> Cow<'a, Route> {
         match route.on_ports(&self.settings.entrypoints) {
@@ -149,6 +159,7 @@ impl GatewayState {
         let pairs = self.certificates.values().map(|certificate| &certificate.content).chain(&self.local_authority);
         let ordered = self.certificates.values().filter_map(|certificate| Some(&certificate.order.as_ref()?.key));
         let digests = pairs.flat_map(|pair| [&pair.key, &pair.chain]).chain(ordered).chain(&self.acme_account);
-        digests.map(|digest| digest.0.as_str()).chain(self.settings.acme.eab_key.as_deref())
+        let client_secret = self.console.iter().filter_map(|console| console.provider.as_ref()?.client_secret.as_ref());
+        digests.chain(client_secret).map(|digest| digest.0.as_str()).chain(self.settings.acme.eab_key.as_deref())
     }
 }

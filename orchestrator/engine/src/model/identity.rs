@@ -63,6 +63,21 @@ pub enum Grant {
         /// The operator's name; with several uses, a number follows.
         name: OperatorName,
     },
+    /// Nothing but to open one session of the published console. Since State version 11.
+    ConsoleLink(ConsoleUser),
+    /// Shown with each request, like a program's token. Since State version 11.
+    ConsoleSession { user: ConsoleUser, from_provider: bool },
+}
+
+/// A person at the published console.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ConsoleUser {
+    /// For the audit. It gives no rights, and need not be unique.
+    pub name: String,
+    pub role: OperatorRole,
+    /// Only this project; `None`: all.
+    pub project: Option<ProjectName>,
 }
 
 /// An enrolled agent, operator or server.
@@ -79,6 +94,22 @@ pub struct Identity {
     pub enrolled: Wall,
     /// The revision of the last change.
     pub modified: Revision,
+}
+
+impl Grant {
+    pub fn console_user(&self) -> Option<&ConsoleUser> {
+        match self {
+            Grant::ConsoleLink(user) | Grant::ConsoleSession { user, .. } => Some(user),
+            _ => None,
+        }
+    }
+}
+
+impl std::fmt::Display for ConsoleUser {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}, {}", self.name, self.role.as_str())?;
+        self.project.iter().try_for_each(|project| write!(f, " of {project}"))
+    }
 }
 
 // === impl Token ===

@@ -45,6 +45,9 @@ pub struct Release {
     /// A rollback made it, and the same file has been applied since. That ends its alert. Since State version 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub accepted: bool,
+    /// Who made it, as in the audit; empty if the cluster did. Since State version 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub author: String,
 }
 
 /// The operation that created a release.

@@ -63,3 +63,5 @@ pub const ISOLATION: u32 = 11;
 
 /// Jobs, standby copies and backups.
 pub const SCHEDULES: u32 = 11;
+/// The published console with its sessions, and who made a release.
+pub(crate) const CONSOLE: u32 = 11;

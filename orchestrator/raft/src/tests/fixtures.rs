@@ -248,7 +248,8 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(sample::images().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));
     all.extend(of_isolation());
-    all.extend(of_schedules());
+    all.extend(of_history("schedules-11", super::sample_schedules::history()));
+    all.extend(of_history("console-11", super::sample_console::history()));
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(
         "scale-service-by-5",
@@ -274,11 +275,10 @@ fn of_isolation() -> Vec<Fixture> {
     all
 }
 
-fn of_schedules() -> Vec<Fixture> {
-    let (commands, state) = super::sample_schedules::history();
+fn of_history(name: &str, (commands, state): (Vec<(&str, orchestrator_engine::Command)>, State)) -> Vec<Fixture> {
     let entries =
         commands.into_iter().map(|(name, command)| proposed(name, Proposed { request: None, by: None, command }));
-    entries.chain([snapshot("schedules-11", state)]).collect()
+    entries.chain([snapshot(name, state)]).collect()
 }
 
 fn dir() -> PathBuf {

@@ -1,14 +1,15 @@
 //! Diffs two service specs and names the changed fields by their Compose keys.
 //!
 //! Walks the serialized spec, so a new field shows up automatically, under its own name until it is added to `WORDS`.
-//! Values that may be secrets are hidden. Called by `plan`.
+//! Values that may be secrets are hidden.
 
-use proto::spec::{PlacementSpec, UpdateSpec};
+use proto::id::ServiceName;
+use proto::spec::{PlacementSpec, ProjectSpec, ServiceSpec, UpdateSpec, VolumeSpec};
 use proto::v1;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-use crate::engine::model::Service;
+use crate::engine::model::service::{Service, volumes_used};
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
@@ -65,8 +66,20 @@ const SECRET_WORDS: [&str; 10] =
 
 /// The changed fields, sorted by spec path. Without `before`, every field that `after` sets.
 pub(super) fn between(before: Option<&Service>, after: &Service) -> Vec<v1::FieldChange> {
-    let old = before.map(fields).unwrap_or_default();
-    let new = fields(after);
+    let of = |service: &Service| fields(&service.spec, &service.volumes);
+    changes(&before.map(of).unwrap_or_default(), &of(after))
+}
+
+/// The same for a service that two releases have.
+pub(super) fn between_releases(releases: [&ProjectSpec; 2], service: &ServiceName) -> Vec<v1::FieldChange> {
+    let [old, new] = releases.map(|project| {
+        let spec = project.services.get(service);
+        spec.map(|spec| fields(spec, &volumes_used(spec, &project.volumes))).unwrap_or_default()
+    });
+    changes(&old, &new)
+}
+
+fn changes(old: &BTreeMap<String, Value>, new: &BTreeMap<String, Value>) -> Vec<v1::FieldChange> {
     let mut names: Vec<&String> = old.keys().chain(new.keys()).collect();
     names.sort();
     names.dedup();
@@ -88,9 +101,9 @@ fn change(name: &str, old: Option<&Value>, new: Option<&Value>) -> Option<v1::Fi
 }
 
 /// Flattens a spec into leaf values by path, omitting nulls and empty lists.
-fn fields(service: &Service) -> BTreeMap<String, Value> {
+fn fields(service: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> BTreeMap<String, Value> {
     let mut all = BTreeMap::new();
-    let mut spec = written(&*service.spec);
+    let mut spec = written(service);
     // Fill in omitted blocks with their defaults, so that changing one setting does not report the whole block.
     for (name, default) in [
         ("update", written(&UpdateSpec::default())),
@@ -106,7 +119,7 @@ fn fields(service: &Service) -> BTreeMap<String, Value> {
     }
     spec.remove("routes");
     let unset = written(&proto::route::Route::default());
-    for route in &service.spec.routes {
+    for route in &service.routes {
         let set = written(route).into_iter().filter(|(key, value)| key != "name" && unset.get(key) != Some(value));
         flatten(&format!("routes.{}", route.name), Value::Object(set.collect()), &mut all);
     }
@@ -115,7 +128,7 @@ fn fields(service: &Service) -> BTreeMap<String, Value> {
     if let Some(digest) = all.remove("container.image_digest") {
         all.insert("container.image_id".to_owned(), digest);
     }
-    for (name, volume) in &service.volumes {
+    for (name, volume) in volumes {
         flatten(&format!("named_volumes.{name}"), Value::Object(written(volume)), &mut all);
     }
     all

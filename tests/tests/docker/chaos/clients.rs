@@ -53,7 +53,7 @@ impl Registers {
 
     /// Reads all registers in one call.
     async fn read(&self, mut server: ControlClient<Channel>) -> Option<()> {
-        let (called, request) = (now(), v1::GetSnapshotRequest { project: "none".to_owned(), events: 0 });
+        let (called, request) = (now(), v1::GetSnapshotRequest { project: "none".to_owned(), events: 0, tasks: None });
         let nodes = timeout(ANSWER_WITHIN, server.get_snapshot(request)).await.ok()?.ok()?.into_inner().nodes;
         for register in 0..REGISTERS {
             let found = nodes.iter().find(|one| one.info.as_ref().is_some_and(|info| info.id == node(register)));

@@ -1,0 +1,131 @@
+//! `ctl console publish`, `link`, `status` and `unpublish`.
+
+use std::path::Path;
+use std::time::Duration;
+
+use proto::v1;
+use tokio::time::{Instant, sleep};
+
+use crate::args::{LinkArgs, PublishArgs};
+use crate::command::stored;
+use crate::exit::{Failure, cannot};
+use crate::output::style::{DIM, paint};
+use crate::session::Session;
+use crate::time::age;
+
+const FILE_MAX_BYTES: usize = 24 << 10;
+/// How long `publish` waits for a certificate before it shows that as pending.
+const CERTIFICATE_WITHIN: Duration = Duration::from_secs(15);
+/// Nodes have reported a port that they cannot bind by then.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Failure> {
+    if args.host.is_empty() {
+        return Err(Failure::usage("the host name is empty"));
+    }
+    let provider = args.issuer.as_ref().map(|issuer| provider(session, args, issuer)).transpose()?;
+    let client = session.client().await?;
+    let before = client.publication().await?;
+    client.publish(&args.host, provider).await?;
+    let end = Instant::now() + CERTIFICATE_WITHIN;
+    let now = loop {
+        sleep(LOOK_EVERY).await;
+        let now = client.publication().await?;
+        if now.state != "pending" || Instant::now() >= end {
+            break now;
+        }
+    };
+    session.terminal.print(&describe(&now))?;
+    let ctl = session.ctl();
+    let mut notes = vec![match now.provider {
+        Some(_) => format!("register {} as the redirect URI at the provider", now.url),
+        None => format!("`{ctl} console link NAME` lets somebody in"),
+    }];
+    if let (Some(earlier), None) = (before.provider, &now.provider) {
+        notes.push(format!("sign-in by {} is off now, because --issuer was left out", earlier.issuer));
+    }
+    let gateway = client.gateway("", &now.host).await?;
+    if now.state == "ready" && gateway.routes.iter().flat_map(|route| &route.certificates).any(|c| c.issuer == "local")
+    {
+        notes.push(format!(
+            "its certificate is from the cluster's own CA, which browsers do not trust; for a public name, run \
+             `{ctl} gateway settings acme=letsencrypt`"
+        ));
+    }
+    session.terminal.notes(notes);
+    Ok(())
+}
+
+pub async fn unpublish(session: &mut Session) -> Result<(), Failure> {
+    session.client().await?.publish("", None).await?;
+    session.terminal.say("the console is not published any more, and its links and sessions have ended");
+    Ok(())
+}
+
+pub async fn status(session: &mut Session) -> Result<(), Failure> {
+    let now = session.client().await?.publication().await?;
+    if now.url.is_empty() {
+        session.terminal.say(&format!("the console is not published; run `{} console publish HOST`", session.ctl()));
+        return Ok(());
+    }
+    Ok(session.terminal.print(&describe(&now))?)
+}
+
+/// Only the link goes to stdout, so that it can be piped.
+pub async fn link(session: &mut Session, args: &LinkArgs) -> Result<(), Failure> {
+    let valid_ms = u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX).max(1);
+    let (name, role, project) = (args.name.clone(), args.role.clone(), args.project.clone().unwrap_or_default());
+    let note = format!("it signs {name} in as {}, once, within {}", rights(&role, &project), age(valid_ms));
+    let link = session.client().await?.create_link(v1::CreateLinkRequest { name, role, project, valid_ms }).await?;
+    session.terminal.line(&link.url)?;
+    session.terminal.say(&paint(DIM, &note));
+    Ok(())
+}
+
+fn provider(session: &Session, args: &PublishArgs, issuer: &str) -> Result<v1::OpenIdProvider, Failure> {
+    Ok(v1::OpenIdProvider {
+        issuer: issuer.to_owned(),
+        client_id: args.client_id.clone().unwrap_or_default(),
+        client_secret: text_of(session, args.client_secret_file.as_deref(), "the client secret")?,
+        groups_claim: args.groups_claim.clone().unwrap_or_default(),
+        groups: args.group.clone(),
+        ca: text_of(session, args.issuer_ca_file.as_deref(), "the CA certificate")?,
+    })
+}
+
+fn text_of(session: &Session, path: Option<&Path>, what: &str) -> Result<String, Failure> {
+    let bytes = match path {
+        None => return Ok(String::new()),
+        Some(path) if path == "-" => stored::read(std::io::stdin().lock(), FILE_MAX_BYTES, what)?,
+        Some(path) => stored::read(
+            std::fs::File::open(session.dir.join(path)).map_err(cannot("read", path))?,
+            FILE_MAX_BYTES,
+            what,
+        )?,
+    };
+    let text = str::from_utf8(&bytes).ok().map(|text| text.trim_start_matches('\u{feff}').trim());
+    let text = text.filter(|text| !text.is_empty() && !text.contains('\0'));
+    text.map(str::to_owned).ok_or_else(|| Failure::refused(format!("{what} is empty, or is not UTF-8 text")))
+}
+
+fn describe(now: &v1::Publication) -> String {
+    let mut lines = vec![("Address", now.url.clone()), ("State", now.state.clone())];
+    if !now.cause.is_empty() {
+        lines.extend([("Cause", now.cause.clone()), ("Next", now.next.clone())]);
+    }
+    match &now.provider {
+        None => lines.push(("Sign-in", "by links".to_owned())),
+        Some(provider) => {
+            lines.push(("Sign-in", format!("by links, and at {} as client {}", provider.issuer, provider.client_id)));
+            lines.push(("Claim", provider.groups_claim.clone()));
+            lines.extend(
+                provider.groups.iter().map(|g| ("Group", format!("{}: {}", g.group, rights(&g.role, &g.project)))),
+            );
+        }
+    }
+    lines.iter().map(|(name, value)| format!("{name:9}{value}\n")).collect()
+}
+
+fn rights(role: &str, project: &str) -> String {
+    format!("{role} of {}", if project.is_empty() { "all projects" } else { project })
+}
