@@ -67,6 +67,10 @@ network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 
 api: ## 100 000 requests made from the OpenAPI description, schemathesis, and a generated client; needs root
 	WHERRY_REQUESTS=100000 WHERRY_API_TOOLS=1 packaging/test --profile long -E 'binary(docker) & test(/^api::/)'
 
+.PHONY: console
+console: ## the web console's size, delay and memory, and its work under 1 000 log lines a second and 5 000 tasks; needs root
+	WHERRY_CONSOLE_FIGURES=1 packaging/test --profile long -E 'binary(docker) & test(/^console::/)'
+
 stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
 

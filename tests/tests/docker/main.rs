@@ -8,6 +8,7 @@ mod canary;
 mod causes;
 mod chaos;
 mod compose;
+mod console;
 mod copies;
 mod data;
 mod ends;

@@ -1,0 +1,90 @@
+"""People see and do only what their role and project allow, whether they keep to the page or not."""
+
+import re
+
+from cluster import until
+from playwright.sync_api import expect
+from projects import MOTTO, PAGES, service
+from rest import Api, request, request_id
+
+ACTIONS = re.compile("^(Scale|Restart|Stop|Start|Undo|Drain|Activate|Connect)")
+
+
+def changes_to(project):
+    """What each button sends."""
+    key = {"project": project, "service": "web"}
+    changes = {
+        "Control/ScaleService": {"service": key, "replicas": 1},
+        "Control/SteerRollout": {"service": key, "action": "ROLLOUT_ACTION_UNDO"},
+        "Control/UndoProject": {"project": project},
+        "Services/ChangeLifecycle": {"project": project, "services": ["web"], "action": "LIFECYCLE_ACTION_STOP"},
+    }
+    terminal = {"service": key, "command": ["true"], "size": {"columns": 80, "rows": 24}}
+    return {call: body | {"request": request_id()} for call, body in changes.items()} | {
+        "Console/OpenTerminal": terminal
+    }
+
+
+def for_admins():
+    return {
+        "Control/DrainNode": {"request": request_id(), "node": "pi-3"},
+        "Control/GetAudit": {},
+        "Console/CreateLink": {"name": "eve", "role": "admin"},
+        "Console/Publish": {"request": request_id()},
+    }
+
+
+def assert_refused(api, calls):
+    answers = {call: api.call(call, body) for call, body in calls.items()}
+    assert {call: answer for call, answer in answers.items() if answer.status != 403} == {}
+
+
+def test_a_viewer_gets_no_buttons_and_no_values_of_variables(published, open_tab):
+    vera = open_tab(published.link("vera"))
+    for path, heading in PAGES.items():
+        vera.load(path, "Not allowed" if path.endswith(("/terminal", "/audit")) else heading)
+        assert vera.page.get_by_role("button", name=ACTIONS).count() == 0, path
+        assert vera.role("link", "Terminal").or_(vera.role("link", "Audit")).count() == 0, path
+    expect(vera.go("/projects/shop/releases").main).to_contain_text(re.compile(r"MOTTO\s*value hidden"))
+    assert any(call == "Console/GetReleases" and "MOTTO" in text for call, text in vera.answers())
+    assert [call for call, text in vera.answers() if MOTTO in text] == []
+    assert MOTTO in Api.by_link(published.link("bob --role deployer")).call("Console/GetReleases").text
+
+
+def test_the_api_refuses_a_viewer_every_change(published):
+    assert_refused(Api.by_link(published.link("vera")), changes_to("shop") | for_admins())
+
+
+def test_somebody_held_to_one_project_sees_no_other_on_a_page_or_in_an_answer(cluster, published, open_tab):
+    sam = open_tab(published.link("sam --role deployer --project shop")).signed_in()
+    admin = Api.by_link(published.link("root --role admin"))
+    # The others have traffic, new events and an alert while sam looks.
+    request("http://payroll.test/healthz")
+    with cluster.running({"name": "payroll-next", "services": {"app": service("exit 1")}}, "--no-wait"):
+        until("it has an alert", lambda: "payroll" in admin.call("Alerts/GetAlerts").text)
+        for path, heading in PAGES.items():
+            sam.load(path, "Not allowed" if path == "/audit" else heading)
+            assert "payroll" not in sam.page.content(), path
+        assert {"Control/WatchSnapshot", "Control/WatchEvents"} <= {
+            call for call, text in sam.answers() if "shop" in text
+        }
+        assert [answer for answer in sam.answers() if "payroll" in answer[1]] == []
+
+        lists = ["Alerts/GetAlerts", "Console/GetReleases", "History/ListVolumes", "Services/GetGateway"]
+        wide = {"Control/GetSnapshot": {"events": 1000}, "History/GetUsage": {"traffic": True}}
+        for call, body in (dict.fromkeys(lists) | wide).items():
+            assert "payroll" in admin.call(call, body).text, call
+            assert "payroll" not in str(sam.api().call(call, body).json()), call
+    sam.load("/projects/payroll", "Project not found")
+    sam.load("/projects/payroll/services/web", "Service not found")
+
+
+def test_the_api_refuses_them_another_project_by_name(published):
+    project, key = {"project": "payroll"}, {"project": "payroll", "service": "web"}
+    reads = (
+        dict.fromkeys(["Console/GetReleases", "Control/GetSnapshot", "History/GetUsage"], project)
+        | dict.fromkeys(["Control/Why", "Control/GetHistory", "Services/GetContainer"], {"service": key})
+        | dict.fromkeys(["Control/Logs", "History/GetPreviousLogs"], {"targets": [key]})
+    )
+    sam = Api.by_link(published.link("sam --role deployer --project shop"))
+    assert_refused(sam, reads | changes_to("payroll") | for_admins())

@@ -1,0 +1,86 @@
+//! Promise: in a real browser, the web console shows what is wrong, lets people do what their role allows, and no more.
+//!
+//! This only makes the clusters; the tests are in `tests/console`. With `WHERRY_CONSOLE_FIGURES`, it measures instead.
+//! `WHERRY_PROGRAM` names another build of `wherry` for ctl and the hosts.
+
+#[path = "../../../bench/src/bare_session.rs"]
+mod bare_session;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+use proto::id::NodeId;
+use rustix::process::Signal;
+use tests::docker::IMAGE;
+use tests::docker::cluster::Cluster;
+use tests::docker::dev::program;
+use tests::docker::engine_kind::Engines;
+use tests::docker::host::Host;
+
+/// They have addresses for 5 000 tasks, and may all join from one address at once.
+const SIMULATED_NODES: u64 = 24;
+
+#[test]
+fn a_browser_shows_and_steers_three_hosts() {
+    if std::env::var_os("WHERRY_CONSOLE_FIGURES").is_none() {
+        return on_three_hosts("--ignore=figures");
+    }
+    on_three_hosts("figures/test_real_hosts.py");
+    on_simulated_hosts("figures/test_many_tasks.py");
+}
+
+/// The browser runs on the hosts' switch, and so reaches nothing else.
+fn on_three_hosts(selection: &str) {
+    let mut cluster = Cluster::wired(3, Engines::Mixed);
+    cluster.hosts.iter_mut().for_each(|host| host.program = wherry());
+    let cluster = cluster.started();
+    let server = &cluster.hosts[0];
+    let variables = [
+        ("SERVER_SOCKET", server.path("run/api.sock")),
+        ("SERVER_ADDRESS", Cluster::address(0).to_string()),
+        ("SERVER_PID", server.process("orchestrator").as_raw_nonzero().to_string()),
+        ("IMAGE", IMAGE.to_owned()),
+    ];
+    cluster.switch.enter(|| pytest(selection, &variables));
+}
+
+/// A real server, and the benchmarks' agents, which only say that they run their tasks.
+fn on_simulated_hosts(selection: &str) {
+    let mut host = Host::bare(Engines::Mixed.kind(0));
+    host.program = wherry();
+    let joining = host.cluster(&["init", "--listen", "127.0.0.1", "--uses", "99", "--name", "pi"]).expect(0).out;
+    let token = joining.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=...");
+    // Its own node would start real containers.
+    host.end("agent", Signal::TERM);
+    let variables = [
+        ("SERVER_SOCKET", host.path("run/api.sock")),
+        ("SERVER_ADDRESS", "127.0.0.1".to_owned()),
+        ("NODES", SIMULATED_NODES.to_string()),
+        ("IMAGE", IMAGE.to_owned()),
+    ];
+    host.net.enter(|| {
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        for node in (1..=SIMULATED_NODES).map(NodeId) {
+            let session = bare_session::run(node, "127.0.0.1:7421".to_owned(), token.to_owned(), Arc::default());
+            runtime.spawn(async move { Box::pin(session).await.inspect_err(|error| eprintln!("{node}: {error:#}")) });
+        }
+        pytest(selection, &variables);
+    });
+}
+
+fn wherry() -> PathBuf {
+    std::env::var_os("WHERRY_PROGRAM").map_or_else(|| program().with_file_name("wherry"), PathBuf::from)
+}
+
+fn pytest(selection: &str, variables: &[(&str, String)]) {
+    let target = program().ancestors().nth(2).expect("the target directory").to_owned();
+    let packages = target.join("console-python");
+    assert!(packages.exists(), "the Python packages are missing: `make test` installs them");
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let mut python = Command::new("python3");
+    python.args(["-m", "pytest", selection]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/console"));
+    python.env("PYTHONPATH", packages).env("PYTHONPYCACHEPREFIX", target.join("python-cache"));
+    python.env("WHERRY_PROGRAM", wherry()).env("TMPDIR", scratch.path()).envs(variables.iter().cloned());
+    assert!(python.status().expect("python3 runs").success(), "pytest has failed; its report is above");
+}
