@@ -4,7 +4,7 @@ import { projectAddress } from "./core/address.js";
 import { h } from "./core/dom.js";
 import { count, timeOfDay } from "./core/format.js";
 import { cluster, isOutage } from "./data/cluster.js";
-import { problemsOf } from "./data/problems.js";
+import { problemsOf, withHiddenFailures } from "./data/problems.js";
 import { signOut } from "./data/session.js";
 import { toneOf } from "./data/states.js";
 import { current, mayOpen } from "./router.js";
@@ -45,7 +45,7 @@ function setMenu(isOpen) {
 
 /** @param {Api.GetCallerResponse} caller */
 export function shell(caller) {
-  const { snapshot } = cluster;
+  const snapshot = cluster.snapshot && withHiddenFailures(cluster.snapshot);
   const isInTabs = Boolean(document.activeElement?.closest(".tabs"));
   const problems = snapshot ? problemsOf(snapshot).filter((problem) => toneOf(problem.state) !== "busy").length : 0;
   const content = snapshot && current.view ? current.view(snapshot) : [h("h1.unseen", "Console"), loading()];

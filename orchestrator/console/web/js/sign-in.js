@@ -19,14 +19,17 @@ export function signInPage() {
       h("h1", title),
       problem && notice(problem, "warn", "alert"),
       obstacle && notice(`The console cannot connect, and keeps trying: ${obstacle}`, "bad", "alert"),
-      ways && instructions(ways),
+      ways
+        ? instructions(ways)
+        : !token() && h("p.muted", prose("A one-time link from `ctl console link NAME` may still work.")),
     ),
   );
 }
 
 /** @param {Api.BeginSignInResponse} ways */
 function instructions({ local, provider_url: provider }) {
-  if (local) return h("p.muted", prose("Press Enter in the terminal where `ctl console` runs for a new link."));
+  if (local)
+    return h("p.muted", prose("Press Enter in the terminal where `ctl console` runs for a new link, or run it again."));
   return [
     provider && h("button.button.primary", { onclick: leaveForProvider }, "Sign in with your identity provider"),
     h("p.muted", provider ? "Or ask" : "Ask", " an admin for a one-time link. They make it with this command:"),

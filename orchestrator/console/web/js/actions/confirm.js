@@ -83,7 +83,7 @@ export function confirmChange(change) {
       "form",
       { onsubmit: submit },
       h("fieldset", { disabled: request !== undefined }, change.body()),
-      line && h("div", h("small", "The same from a terminal"), command(line)),
+      line && h("div", h("small", "The same from a terminal, in this cluster's context"), command(line)),
       problem && notice(problem, isInDoubt ? "warn" : "bad", "alert"),
       problem && isInDoubt && h("small", "It is safe to send it again from here: it happens at most once."),
       h(

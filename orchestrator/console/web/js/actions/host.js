@@ -28,7 +28,7 @@ function drain(node, name) {
     verb: "Drain",
     isDisruptive: true,
     body: () => [
-      h("p", "Its tasks move to other hosts, and it gets no new ones until you activate it."),
+      h("p", "Its tasks move to other hosts. It gets no new ones until you activate it."),
       loaded(preview, forecast),
     ],
     command() {
@@ -37,10 +37,7 @@ function drain(node, name) {
     },
     send: (request) => call("Control/DrainNode", { request, node }).then(() => `Draining ${name}.`),
   });
-  const preview = query("Control/DrainNode", { node, dry_run: true }, closed, {
-    everyMs: 60_000,
-    followsChanges: false,
-  });
+  const preview = query("Control/DrainNode", { node, dry_run: true }, closed);
 }
 
 /** @param {Api.MovesResponse} answer */

@@ -15,7 +15,7 @@ const LIFECYCLE = /** @type {const} */ ({
   Restart: {
     action: "LIFECYCLE_ACTION_RESTART",
     progress: "Restarting",
-    effect: "Its containers are replaced as in an update, in a new release.",
+    effect: "Its containers are replaced as in an update, in a new release. Stopped services that it needs start too.",
   },
   Stop: {
     action: "LIFECYCLE_ACTION_STOP",

@@ -2,12 +2,14 @@
 // that a deployment which happens meanwhile cannot change where the undo goes.
 
 import { h, redraw } from "../core/dom.js";
-import { count, ctl, fullName, messageOf } from "../core/format.js";
+import { count, ctl, fullName, messageOf, shorten } from "../core/format.js";
 import { call } from "../data/api.js";
 import { toneOf } from "../data/states.js";
 import { empty, loaded } from "../ui/layout.js";
 import { age, prose, state } from "../ui/text.js";
 import { confirmChange } from "./confirm.js";
+
+const NAMES_LENGTH_MAX = 200;
 
 /** @typedef {{number: string, at_unix_ms: string, what: string, detail: string, outcomes: string[]}} Candidate */
 
@@ -36,14 +38,21 @@ export function undoProject(project) {
     target: ["-p", project],
     async load() {
       const { releases } = await call("Console/GetReleases", { project });
-      return releases.map((release) => ({
+      return releases.map((release, index) => ({
         ...release,
-        detail: release.who && `by ${release.who}`,
+        detail: changedIn(releases.slice(0, index)),
         outcomes: release.services.map(({ outcome }) => outcome),
       }));
     },
     send: (fields) => call("Control/UndoProject", { ...fields, project }),
   });
+}
+
+/** @param {Api.ProjectRelease[]} later */
+function changedIn(later) {
+  const changed = later.flatMap(({ services }) => services.filter(({ change }) => change === "changed"));
+  const names = [...new Set(changed.map(({ service }) => service))].join(", ");
+  return names && `Changed since: ${shorten(names, NAMES_LENGTH_MAX)}`;
 }
 
 /**
@@ -53,6 +62,15 @@ export function undoProject(project) {
 function flawOf({ outcomes, what }) {
   const own = outcomes.filter((outcome) => outcome && !(outcome === "rolled-back" && what.includes("rolled back")));
   return own.find((outcome) => toneOf(outcome) !== "good");
+}
+
+/**
+ * A release without an outcome, such as a change of scale, has the containers of the one before it.
+ * @param {Candidate[]} candidates A release, and those before it.
+ */
+function isSafeDefault(candidates) {
+  const judged = candidates.find(({ outcomes }) => outcomes.some(Boolean));
+  return !judged || !flawOf(judged);
 }
 
 /**
@@ -106,15 +124,16 @@ async function undo({ name, effect, target, load, send }) {
     ],
     command: () => chosen && ctl("rollout", "undo", ...target, "--to-release", chosen),
     async send(request) {
-      const { changed, release } = await send({ request, to_release: chosen });
-      return changed
+      const { changed, release, notices } = await send({ request, to_release: chosen });
+      const outcome = changed
         ? `${name} goes back to release ${chosen}, as release ${release}.`
         : `Nothing had to change: ${name} is already as in release ${chosen}.`;
+      return [outcome, ...notices].join("\n");
     },
   });
   try {
     earlier.value = (await load()).slice(1);
-    chosen = earlier.value.find((candidate) => !flawOf(candidate))?.number ?? "";
+    chosen = earlier.value.find((_, index, all) => isSafeDefault(all.slice(index)))?.number ?? "";
   } catch (error) {
     earlier.error = messageOf(error);
   }

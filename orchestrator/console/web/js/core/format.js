@@ -45,10 +45,13 @@ export const messageOf = (error) => (error instanceof Error ? error.message : St
  * A command line that is safe to paste into a shell.
  * @param {string[]} words
  */
-export function ctl(...words) {
+export function shellLine(words) {
   const quoted = words.map((word) => (/^[\w./=:@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`));
-  return ["ctl", ...quoted].join(" ");
+  return quoted.join(" ");
 }
+
+/** @param {string[]} words */
+export const ctl = (...words) => shellLine(["ctl", ...words]);
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
 const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0a-\x1f\x7f\u202a-\u202e]/g;

@@ -1,10 +1,13 @@
 // Makes calls of the public REST API, and reads its streams.
 
+import { sleep } from "../core/waiting.js";
 import { forgetToken, token } from "./token.js";
 
 const ANSWER_WITHIN_MS = 30_000;
 /** A quiet stream has a comment every 15 s. */
 const STREAM_SILENCE_MAX_MS = 35_000;
+/** A follower may not have heard of a new session yet, so a refused token is tried once more after this time. */
+const CATCH_UP_MS = 700;
 const ANONYMOUS_CALLS = ["Console/BeginSignIn", "Console/SignIn"];
 
 /** Codes of gRPC. */
@@ -54,7 +57,9 @@ async function post(name, request, { signal, withinMs = ANSWER_WITHIN_MS, stale 
   const late = new AbortController();
   const timer = setTimeout(() => late.abort(), withinMs);
   const either = signal ? AbortSignal.any([signal, late.signal]) : late.signal;
-  const response = await fetch(`v1/${name}`, { method: "POST", headers, body: JSON.stringify(request), signal: either })
+  const send = () => fetch(`v1/${name}`, { method: "POST", headers, body: JSON.stringify(request), signal: either });
+  const response = await send()
+    .then((first) => (first.status === 401 && bearer ? sleep(CATCH_UP_MS).then(send) : first))
     .catch(noAnswer)
     .finally(() => clearTimeout(timer));
   if (response.ok) return { response, bearer, cancel: () => late.abort() };

@@ -19,6 +19,9 @@ import { findNode, isSettled, servicesOf, uniqueName, worstFirst } from "./state
  * @property {Api.Alert} [alert]
  */
 
+/** The alerts that a service can have while its state is `running`. */
+export const HIDDEN_FAILURES = ["crash-loop", "out-of-memory", "port-closed"];
+
 /** @type {Query<Api.GetAlertsResponse>} */
 export let alerts;
 /** @type {Query<Api.GetGatewayResponse>} */
@@ -30,13 +33,34 @@ export function watchProblems(signal) {
   gateway = query("Services/GetGateway", {}, signal);
 }
 
+const openAlerts = () => alerts.value?.alerts.filter(({ state }) => state !== "ending") ?? [];
+
+/**
+ * A service is `running` between two crashes, and must not look healthy then. It gets its alert's kind as its state.
+ * @param {Api.Snapshot} snapshot
+ * @returns {Api.Snapshot}
+ */
+export function withHiddenFailures(snapshot) {
+  const failures = openAlerts().filter(({ kind }) => HIDDEN_FAILURES.includes(kind));
+  const kinds = new Map(failures.map(({ subject, kind }) => [subject, kind]));
+  const services = snapshot.services.map((service) => {
+    const kind = service.state === "running" && kinds.get(fullName(service.key));
+    return kind ? { ...service, state: kind } : service;
+  });
+  const projects = snapshot.projects.map((project) => {
+    const isFailing = project.state === "running" && failures.some((alert) => alert.project === project.name);
+    return isFailing ? { ...project, state: "degraded" } : project;
+  });
+  return { ...snapshot, services, projects };
+}
+
 /**
  * The worst comes first. Things that are only starting or stopping come last, with the tone `busy`.
  * @param {Api.Snapshot} snapshot
  * @returns {Problem[]}
  */
 export function problemsOf(snapshot) {
-  const open = alerts.value?.alerts.filter(({ state }) => state !== "ending") ?? [];
+  const open = openAlerts();
   const named = new Set(
     open.flatMap((alert) => [alert.subject, ...alert.affected.map((line) => line.split(/[ :]/)[0])]),
   );

@@ -3,11 +3,13 @@
 const STEPS_MIN = 4;
 const STEPS_MAX = 20;
 const SAMPLE_EVERY_MS = 60_000;
+/** Samples further apart than this have a gap between them, in which the node was away. */
+const GAP_STEPS_MAX = 3;
 /** Nodes take their last samples at slightly different times. Those this close to the end count up to it. */
 const END_SLACK_MS = 3000;
 
 /** @typedef {{at_unix_ms: string}} Sample */
-/** @typedef {{start: number, end: number, steps: number}} Period */
+/** @typedef {{start: number, end: number, steps: number, spanMs: number}} Period */
 /** @typedef {(number | undefined)[]} Values A value for each step; none where nothing was measured. */
 
 /**
@@ -23,7 +25,12 @@ export function periodOf(series, spanMs, now) {
   const end = now - last > SAMPLE_EVERY_MS ? now : last;
   const first = times.reduce((one, other) => Math.min(one, other), end - 1);
   const start = Math.max(first, end - spanMs);
-  return { start, end, steps: Math.min(Math.max(Math.round((end - start) / SAMPLE_EVERY_MS), STEPS_MIN), STEPS_MAX) };
+  return {
+    start,
+    end,
+    spanMs,
+    steps: Math.min(Math.max(Math.round((end - start) / SAMPLE_EVERY_MS), STEPS_MIN), STEPS_MAX),
+  };
 }
 
 /**
@@ -34,7 +41,7 @@ export function periodOf(series, spanMs, now) {
  * @param {(after: Kind, before: Kind, seconds: number) => number} level The level between two samples.
  * @returns {Values}
  */
-export function levels(series, { start, end, steps }, level) {
+export function levels(series, { start, end, steps, spanMs }, level) {
   const stepMs = (end - start) / steps;
   /** @type {Values} */
   const sums = Array(steps).fill(undefined);
@@ -42,7 +49,7 @@ export function levels(series, { start, end, steps }, level) {
     for (let index = 1; index < samples.length; index++) {
       const [before, after] = [samples[index - 1], samples[index]];
       const [from, to] = [Number(before.at_unix_ms), Number(after.at_unix_ms)];
-      if (to <= from) continue;
+      if (to <= from || to - from > GAP_STEPS_MAX * Math.max(spanMs / STEPS_MAX, SAMPLE_EVERY_MS)) continue;
       const value = level(after, before, (to - from) / 1000);
       // Otherwise a series that is sampled a little later than the others would look like a rise.
       const since = index === 1 && from - start < Math.max(stepMs, SAMPLE_EVERY_MS) ? start : from;

@@ -2,20 +2,21 @@
 
 /** @type {Record<Tone, string>} The worst comes first. */
 const STATES = {
-  bad: "critical failed down host-down lost missing unavailable refused unhealthy backing-off silent timed-out",
+  bad: `critical failed down host-down lost missing unavailable refused unhealthy backing-off silent timed-out
+    crash-loop out-of-memory port-closed`,
   warn: "warning degraded paused rolling-back rolled-back behind skipped missed abandoned unknown",
   busy: "starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun",
   good: "running ready done complete succeeded in-use given",
   idle: "stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced",
 };
 const ORDER = /** @type {Tone[]} */ (Object.keys(STATES));
-const TONES = new Map(ORDER.flatMap((tone) => STATES[tone].split(" ").map((state) => [state, tone])));
+const TONES = new Map(ORDER.flatMap((tone) => STATES[tone].split(/\s+/).map((state) => [state, tone])));
 
 /**
  * A word of a newer server is never taken for good news.
  * @param {string} state
  */
-export const toneOf = (state) => TONES.get(state) ?? "warn";
+export const toneOf = (state) => TONES.get(state) ?? (state ? "warn" : "idle");
 
 /** @param {string} state */
 export const isSettled = (state) => ["good", "idle"].includes(toneOf(state));

@@ -7,6 +7,8 @@ import { button } from "../ui/controls.js";
 /** @import { Line } from "./buffer.js" */
 
 const WINDOW_LINES = 300;
+/** While following, little more than a screenful is drawn: in a flood, every draw replaces all of it. */
+const LINE_HEIGHT_MIN_PX = 16;
 const MARKS_IN_LINE_MAX = 10;
 const SOURCE_COLOURS = 6;
 const SOURCE_WIDTH_MAX = 28;
@@ -32,6 +34,8 @@ export class LogPane {
   /** @type {Line[] | undefined} The matches when it last scrolled by itself, and where it scrolled to. */
   #followed;
   #scrollTop = 0;
+  /** The height of the lines at the last draw, if it was following then. */
+  #followedHeight = 0;
 
   toggle() {
     this.held = this.held ? undefined : this.#lines;
@@ -47,7 +51,8 @@ export class LogPane {
     const pattern = new RegExp(search.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "gi");
     this.#choose(this.held ?? newest, search, pattern);
     const end = this.matches.length - this.#later;
-    const shown = this.matches.slice(Math.max(0, end - WINDOW_LINES), end);
+    const size = this.held ? WINDOW_LINES : Math.ceil(innerHeight / LINE_HEIGHT_MIN_PX);
+    const shown = this.matches.slice(Math.max(0, end - size), end);
     const width = Math.min(Math.max(0, ...shown.map(({ source }) => source.length)), SOURCE_WIDTH_MAX);
     return h(
       "div.card.log",
@@ -60,7 +65,7 @@ export class LogPane {
         onscroll: (event) => this.#noticeScroll(event.currentTarget),
         drawn: (element) => this.#scroll(element),
       },
-      end > WINDOW_LINES && button("Show earlier lines", () => this.#turn(WINDOW_LINES)),
+      end > size && button("Show earlier lines", () => this.#turn(size)),
       shown.length > 0 ? shown.map((line) => this.#row(line, pattern)) : none,
       this.#later > 0 && button("Show later lines", () => this.#turn(-WINDOW_LINES)),
     );
@@ -89,6 +94,9 @@ export class LogPane {
 
   /** @param {HTMLElement} element */
   #scroll(element) {
+    // Pausing adds lines above those in view.
+    if (this.held && this.#followedHeight) element.scrollTop += element.scrollHeight - this.#followedHeight;
+    this.#followedHeight = this.held ? 0 : element.scrollHeight;
     const isNew = this.#followed !== this.matches;
     if (this.#jump || (!this.held && isNew)) {
       element.scrollTop = this.#jump === "start" ? 0 : element.scrollHeight;

@@ -9,7 +9,7 @@ import { keepLoading } from "../data/query.js";
 import { levels, periodOf, rates } from "../data/series.js";
 import { chart } from "../ui/chart.js";
 import { selectField } from "../ui/controls.js";
-import { gaps, loaded, section } from "../ui/layout.js";
+import { empty, gaps, loaded, section } from "../ui/layout.js";
 import { aside } from "../ui/text.js";
 
 /** @typedef {Parameters<typeof chart>[0]} Chart */
@@ -31,7 +31,7 @@ const chosenSpanMs = () =>
 /** @param {Api.ServiceKey} key @param {() => boolean} isRouted @param {AbortSignal} signal */
 export function serviceUsage(key, isRouted, signal) {
   return usageSection({ ...key, traffic: true }, signal, ({ series, traffic }, spanMs) => {
-    const tasks = series.filter(({ service }) => service);
+    const tasks = series.filter(({ service }) => service?.service === key.service);
     return [
       ...resourceCharts(tasks, spanMs),
       ...(isRouted() || traffic.length > 0 ? trafficCharts(traffic, spanMs) : []),
@@ -67,8 +67,10 @@ function usageSection(request, pageSignal, chartsOf) {
   return () => {
     if (askedSpanMs !== chosenSpanMs()) usage.refresh();
     const content = loaded(usage, ({ charts, problems, notes }) => [
-      h("div.charts", charts.map(chart)),
-      gaps(problems),
+      charts.some(({ values }) => values.some((value) => value !== undefined))
+        ? h("div.charts", charts.map(chart))
+        : empty("No measurements for this period"),
+      gaps(problems.map((problem) => `Measurements may be missing: ${problem}`)),
       aside(notes[0]),
     ]);
     return section("Usage", h("div.stack.usage", content), selectField("Period", "hours", SPANS));

@@ -43,6 +43,8 @@ export class TerminalConnection {
 
   close(why = "The terminal is closed.") {
     this.ending ||= why;
+    // The screen can no longer be resized, so blank rows would push the last output out of view.
+    this.rows = this.rows.slice(0, this.rows.findLastIndex(({ children }) => children.flat().length > 0) + 1);
     this.#closing.abort();
     redraw();
   }

@@ -31,7 +31,7 @@ export function closeDialog() {
 
 /** @param {string} text */
 export function toast(text) {
-  message = { text, until: Date.now() + TOAST_FOR_MS };
+  message = { text, until: Date.now() + Math.min(text.split("\n").length, 3) * TOAST_FOR_MS };
   redraw();
 }
 

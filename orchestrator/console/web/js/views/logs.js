@@ -122,7 +122,7 @@ function describe({ buffer, status, pane }, sourceField) {
       "div.footnote",
       pane.held ? state("Paused", "idle") : connection,
       h("span.grow", search ? `${figure(pane.matches.length)} of ${total}` : total),
-      h("span.desktop", prose("`ctl logs --grep` also searches older lines.")),
+      h("span.desktop", prose("`ctl logs NAME --grep TEXT` also searches older lines.")),
     ),
   );
 }

@@ -79,6 +79,7 @@ function verdict({ projects, nodes }, problems) {
   if (projects.some((project) => project.state === "degraded")) return ["warn", "A project is degraded"];
   if (problems.length > 0 || !projects.every((project) => isSettled(project.state)))
     return ["busy", "Changes are under way"];
+  if (gateway.value?.routes.some((route) => route.state === "inactive")) return ["idle", "Some routes are inactive"];
   return nodes.length + projects.length === 0 ? ["idle", "Nothing runs yet"] : ["good", "All is well"];
 }
 

@@ -2,9 +2,9 @@
 
 import { withFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
-import { ctl, fullName, shorten } from "../core/format.js";
+import { ctl, fullName, shellLine, shorten } from "../core/format.js";
 import { watchTasks } from "../data/cluster.js";
-import { gateway, problemsOf } from "../data/problems.js";
+import { gateway, HIDDEN_FAILURES, problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { isSameService, isSettled } from "../data/states.js";
 import { serviceFrame } from "../parts/frame.js";
@@ -32,7 +32,7 @@ export function open(page) {
   const usage = serviceUsage(key, () => routesOf(key).length > 0, signal);
   return (snapshot) =>
     serviceFrame(snapshot, page, (service) => [
-      isSettled(service.state)
+      isSettled(service.state) || HIDDEN_FAILURES.includes(service.state)
         ? problemList(problemsOf(snapshot).filter((problem) => problem.service === service || problem.id === name))
         : loaded(why, (answer) => whyCard(answer, service.state, ctl("why", name))),
       hasUpdate(service) && section("Update", rolloutCard(service)),
@@ -60,7 +60,7 @@ function definition(service, container) {
       Schedule: service.job && scheduleOf(service.job),
       "Next run": age(service.job?.next_unix_ms),
       Image: literal(service.image),
-      Command: literal([...entrypoint, ...command].join(" ")),
+      Command: literal(shellLine([...entrypoint, ...command])),
       User: literal(user),
       Routes: lines(
         routesOf(service.key).map((route) =>
