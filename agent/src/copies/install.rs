@@ -3,7 +3,8 @@
 //! # Guarantees
 //! Before anything moves, a journal records the identity of each new directory. It travels from the mirror through the
 //! `previous` volume to its target, so a repeat finds it in one of these places and goes on from there, or fails.
-//! If one volume fails, the others get their previous content back.
+//! If one volume fails, the others get their previous content back. Until all are new or all are old again, they are
+//! marked as `unfinished`.
 
 use proto::cause::PARTLY_INSTALLED;
 use proto::id::NodeId;
@@ -14,9 +15,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::step::{CopyError, Result, problem};
+use super::step::{CopyError, Result, blocking, problem};
 use super::storage::{Mirror, WholeCopy, check_file_name, load, save};
 use super::swap::{self, DirectoryId, Incoming, Volumes};
+use super::unfinished::{Mark, UnfinishedInstalls};
 
 /// The names of `previous` volumes differ by the second.
 const NEXT_NAME_AFTER: Duration = Duration::from_millis(250);
@@ -45,7 +47,13 @@ struct Install<'a> {
 }
 
 /// Returns the volumes that keep previous content. It cannot be cancelled.
-pub async fn install(volumes: &dyn Volumes, node: NodeId, mirror: &Mirror, step: &InstallStep) -> Result<Vec<String>> {
+pub async fn install(
+    volumes: &dyn Volumes,
+    marks: &UnfinishedInstalls,
+    node: NodeId,
+    mirror: &Mirror,
+    step: &InstallStep,
+) -> Result<Vec<String>> {
     check_names(&step.volumes)?;
     let (WholeCopy { dir, generation }, moves) = match load(mirror.install_journal()).await? {
         Some(Journal { dir, generation, moves }) => (WholeCopy { dir, generation }.at_least(step.generation)?, moves),
@@ -57,15 +65,39 @@ pub async fn install(volumes: &dyn Volumes, node: NodeId, mirror: &Mirror, step:
         planned.push((target, install.plan(target).await?));
     }
     save(mirror.install_journal(), &install.journal).await?;
-    for (at, (target, one)) in planned.iter().enumerate() {
-        if let Err(error) = install.finish(target, one).await {
-            return Err(install.undo_all(&step.volumes[..=at], error).await);
+    let change_marks = |change: fn(&UnfinishedInstalls, &Mark) -> std::io::Result<()>| {
+        let (marks, mark) = (marks.clone(), Mark::new(mirror.name(), generation, &step.volumes));
+        blocking(move || change(&marks, &mark))
+    };
+    change_marks(UnfinishedInstalls::add).await?;
+    for (target, one) in &planned {
+        if let Err(cause) = install.finish(target, one).await {
+            install.undo_all(&step.volumes, &cause).await?;
+            change_marks(UnfinishedInstalls::remove).await?;
+            return Err(cause);
         }
     }
+    change_marks(UnfinishedInstalls::remove_covered_by).await?;
     for (_, one) in planned {
         previous.extend(volumes.find(&one.previous).await?.map(|_| one.previous));
     }
     Ok(previous)
+}
+
+/// Finishes an interrupted install, unless that was done meanwhile, or the mirror has another copy by now.
+pub(super) async fn resume(
+    volumes: &dyn Volumes,
+    marks: &UnfinishedInstalls,
+    node: NodeId,
+    mirror: &Mirror,
+    mark: &Mark,
+) -> Result<()> {
+    let journal: Option<Journal> = load(mirror.install_journal()).await?;
+    if journal.is_some_and(|journal| journal.generation == mark.generation) && marks.list()?.contains(mark) {
+        let previous = install(volumes, marks, node, mirror, &mark.step()).await?;
+        tracing::info!(?previous, "an interrupted replacement of volumes is finished");
+    }
+    Ok(())
 }
 
 fn check_names(targets: &[TargetVolume]) -> Result<()> {
@@ -133,13 +165,11 @@ impl Install<'_> {
     }
 
     /// The volumes of one service must not be from different moments.
-    async fn undo_all(&self, targets: &[TargetVolume], cause: CopyError) -> CopyError {
+    async fn undo_all(&self, targets: &[TargetVolume], cause: &CopyError) -> Result<()> {
         for target in targets {
-            if let Err(error) = self.undo(target).await {
-                return problem(format!("{cause}; {PARTLY_INSTALLED}: {error}"));
-            }
+            self.undo(target).await.map_err(|error| problem(format!("{cause}; {PARTLY_INSTALLED}: {error}")))?;
         }
-        cause
+        Ok(())
     }
 
     async fn undo(&self, TargetVolume { from, docker_name: name, labels }: &TargetVolume) -> Result<()> {

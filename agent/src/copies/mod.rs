@@ -16,6 +16,7 @@ pub mod swap;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod unfinished;
 mod writers;
 
 use proto::id::NodeId;
@@ -23,16 +24,23 @@ use proto::v1::mirror_action::Step;
 use proto::v1::{CaptureStep, MirrorAction, MirrorResult};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use crate::runtime::ContainerRuntime;
 pub use freezer::thaw_leftovers;
 pub use step::{CopyError, LeaderStream, StepContext};
 use step::{Result, blocking, problem};
 use storage::{Mirror, Purpose, Storage, Turns};
+pub use unfinished::UnfinishedInstalls;
+
+const RESUME_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Default)]
 pub struct Copies {
     turns: Turns,
+    install_failed: Arc<Notify>,
 }
 
 /// Has a directory for each volume, and is deleted when it is dropped.
@@ -53,6 +61,7 @@ impl Copies {
         let MirrorAction { mirror: name, owner, step } = action;
         let (node, cancel) = (context.identity.node, &context.cancel);
         let storage = self.storage(&*context.runtime, node).await?;
+        let marks = UnfinishedInstalls::of(&context.data_dir);
         let purpose = if matches!(step, Some(Step::Receive(_))) { Purpose::Receive } else { Purpose::Other };
         let claim = || async {
             let mirror = storage.open(&name, purpose, cancel).await?;
@@ -64,10 +73,12 @@ impl Copies {
             Step::Receive(_) => capture::receive(&context, &claim().await?, leader).await,
             Step::Install(step) => {
                 let mirror = storage.open(&name, Purpose::Install, cancel).await?;
-                let previous = install::install(&context.runtime, node, &mirror, &step).await?;
+                let installed = install::install(&context.runtime, &marks, node, &mirror, &step).await;
+                let previous = installed.inspect_err(|_| self.install_failed.notify_one())?;
                 Ok(MirrorResult { previous, ..MirrorResult::default() })
             }
-            Step::Sweep(step) => {
+            Step::Sweep(mut step) => {
+                step.keep.extend(marks.list()?.into_iter().map(|mark| mark.mirror));
                 blocking(move || storage.sweep(Some(&owner), &step.keep)).await.map(|()| MirrorResult::default())
             }
             Step::Restic(step) => Box::pin(restic::perform(&storage, &name, &owner, step, leader.inputs, cancel)).await,
@@ -87,6 +98,34 @@ impl Copies {
     pub async fn remove_leftovers(self, runtime: Arc<dyn ContainerRuntime>, node: NodeId) -> Result<()> {
         let storage = self.storage(&*runtime, node).await?;
         blocking(move || storage.sweep(None, &[])).await
+    }
+
+    /// Finishes the installs that an earlier agent or a failure of Docker has interrupted. It needs no leader.
+    pub async fn resume_installs(self, runtime: Arc<dyn ContainerRuntime>, node: NodeId, marks: UnfinishedInstalls) {
+        loop {
+            match Box::pin(self.resume_each(&runtime, node, &marks)).await {
+                Ok(()) => self.install_failed.notified().await,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot finish an interrupted replacement of volumes");
+                    tokio::time::sleep(RESUME_AGAIN_AFTER).await;
+                }
+            }
+        }
+    }
+
+    async fn resume_each(
+        &self,
+        runtime: &Arc<dyn ContainerRuntime>,
+        node: NodeId,
+        marks: &UnfinishedInstalls,
+    ) -> Result<()> {
+        let mut result = Ok(());
+        for mark in marks.list()? {
+            let storage = self.storage(&**runtime, node).await?;
+            let mirror = storage.open(&mark.mirror, Purpose::Other, &CancellationToken::new()).await?;
+            result = result.and(install::resume(runtime, marks, node, &mirror, &mark).await);
+        }
+        result
     }
 
     async fn storage(&self, runtime: &dyn ContainerRuntime, node: NodeId) -> Result<Storage> {

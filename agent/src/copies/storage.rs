@@ -140,6 +140,10 @@ impl Storage {
 }
 
 impl Mirror {
+    pub fn name(&self) -> String {
+        self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     pub fn state(&self) -> PathBuf {
         self.dir.join("state")
     }
@@ -253,7 +257,7 @@ pub async fn save(path: PathBuf, value: &impl Serialize) -> Result<()> {
     blocking(move || write_durably(&path, &bytes)).await
 }
 
-fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let write = || {
         let dir = path.parent().unwrap_or(path);
         let mut file = tempfile::NamedTempFile::new_in(dir)?;
@@ -269,7 +273,7 @@ pub fn create_dir(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))
 }
 
-fn sync_dir(dir: &Path) -> io::Result<()> {
+pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
@@ -293,7 +297,7 @@ fn remove_tree(dir: &Path) -> io::Result<()> {
     if_present(fs::remove_dir_all(dir)).map(drop).map_err(cannot("remove", dir))
 }
 
-fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

@@ -18,6 +18,7 @@ use super::freezer::{Freezer, Frozen, GUARD_SLACK};
 use super::step::{CopyError, Result, StepContext, problem, unless_cancelled};
 use super::storage::check_file_name;
 use super::swap::{DirectoryId, Volumes};
+use super::unfinished::UnfinishedInstalls;
 use crate::runtime::Scope;
 use crate::runtime::access::VolumeUser;
 use crate::runtime::pauses::PauseTurn;
@@ -37,6 +38,7 @@ impl Sources {
     pub async fn find(context: &StepContext, checks: &[v1::DataCheck]) -> Result<Sources> {
         checks.iter().try_for_each(|check| check_file_name(&check.name))?;
         let asked = checks.iter().map(|check| check.name.clone()).collect();
+        UnfinishedInstalls::of(&context.data_dir).check(checks.iter().map(|check| &check.name)).map_err(problem)?;
         let inventory = context.runtime.inventory(&context.identity, &asked, Scope::Asked).await?;
         let mut dirs = Vec::new();
         for v1::DataCheck { name, title, must_exist, labelled, .. } in checks.iter().cloned() {

@@ -239,6 +239,11 @@ impl Node {
         if self.mode == Mode::Host {
             tasks.spawn("usage sampler", sampler.clone().run());
             tokio::spawn(copies.clone().remove_leftovers(Arc::clone(&self.runtime), self.id));
+            let marks = crate::copies::UnfinishedInstalls::of(&config.data_dir);
+            tasks.spawn(
+                "unfinished installs",
+                copies.clone().resume_installs(Arc::clone(&self.runtime), self.id, marks),
+            );
         }
         let streams = Streams {
             sampler,

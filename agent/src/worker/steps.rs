@@ -5,6 +5,7 @@
 use crate::engine::data;
 use crate::runtime::Scope;
 use proto::assignment::{Assignment, NodeNetwork};
+use proto::cause::DATA_BLOCKED;
 use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use super::image_source::ImageSource;
 use super::start_limit::{StartLimit, has_idle_processor};
 use super::step_failure::step_failure;
 use crate::artifacts::Artifacts;
+use crate::copies::UnfinishedInstalls;
 use crate::dataplane::gate::NetworkGate;
 use crate::engine::health::ImageCheck;
 use crate::engine::observed::VolumesByPath;
@@ -39,6 +41,7 @@ pub struct StepRunner {
     files: Arc<Files>,
     images: ImageSource,
     artifacts: Artifacts,
+    installs: UnfinishedInstalls,
     creates: Arc<StartLimit>,
     gate: NetworkGate,
     history: NodeHistory,
@@ -86,7 +89,16 @@ impl StepRunner {
         let artifacts = Artifacts::new(data_dir, runtime.clone(), files.source().clone());
         let images =
             ImageSource::new(runtime.clone(), files.source().clone(), artifacts.clone(), OwnImages::of(data_dir));
-        StepRunner { runtime, files, images, artifacts, gate, history, creates }
+        StepRunner {
+            runtime,
+            files,
+            images,
+            artifacts,
+            installs: UnfinishedInstalls::of(data_dir),
+            gate,
+            history,
+            creates,
+        }
     }
 
     pub async fn perform(&self, step: &Step, context: &StepContext) -> (Outcome, ContainerLook) {
@@ -207,7 +219,8 @@ impl StepRunner {
         }
         let names = checks.iter().map(|check| check.name.clone()).collect();
         let now = self.runtime.inventory(&context.identity, &names, Scope::Asked).await?;
-        data::verify(&checks, &now).map_err(|why| StepError::Failed(StepFailure::Refused(why)))
+        let whole = self.installs.check(&names).map_err(|why| format!("{DATA_BLOCKED}{why}"));
+        whole.and_then(|()| data::verify(&checks, &now)).map_err(|why| StepError::Failed(StepFailure::Refused(why)))
     }
 
     async fn image(&self, context: &StepContext, policy: PullPolicy) -> Result<ImageInfo, StepError> {

@@ -17,7 +17,7 @@ use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, CopyKind, Mirror, SwitchCause};
 
 const PROLONG_EVERY: Duration = Duration::from_secs(2);
-/// An agent that dies between two volumes of a group must finish the rest before a task starts.
+/// How long an operator waits for an agent that has died in an install. Later it finishes that by itself.
 const INSTALL_REPEATED_FOR: Duration = Duration::from_secs(120);
 /// A task is not placed on a volume that its node has not reported.
 const REPORT_AWAITED: Duration = Duration::from_secs(5);
@@ -127,13 +127,11 @@ impl Copier {
             match self.ask(mirror.node, &mirror.name, Step::Install(step.clone())).await {
                 Err(status) if is_unfinished(&status) && step.volumes.iter().any(is_in_use) => {
                     if began.elapsed() > INSTALL_REPEATED_FOR {
-                        return Err(Status::aborted(format!(
-                            "{PARTLY_INSTALLED}, so repeat the command: {}",
-                            status.message()
-                        )));
+                        return Err(outcome_unknown(&status));
                     }
                     sleep(PROLONG_EVERY).await;
                 }
+                Err(status) if is_unfinished(&status) => return Err(outcome_unknown(&status)),
                 other => break other?,
             }
         };
@@ -143,6 +141,13 @@ impl Copier {
         let _ = tokio::time::timeout(REPORT_AWAITED, self.until(is_reported)).await;
         Ok(())
     }
+}
+
+fn outcome_unknown(cause: &Status) -> Status {
+    Status::aborted(format!(
+        "{}; that node replaces all of the volumes or none before it starts a task on them; repeat the command to be sure",
+        cause.message()
+    ))
 }
 
 fn same_names(state: &State, group: &Group) -> Vec<v1::TargetVolume> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use super::*;
+use crate::copies::UnfinishedInstalls;
 use crate::copies::step::{Result, problem};
 use crate::copies::swap::{Labels, Volumes, exchange};
 
@@ -12,13 +13,19 @@ use crate::copies::swap::{Labels, Volumes, exchange};
 struct FakeVolumes {
     dir: tempfile::TempDir,
     calls_until_failure: AtomicI32,
+    /// Every later call fails too, so nothing can be undone, as when the agent is killed.
+    stays_down: bool,
+    agent_dir: tempfile::TempDir,
 }
 
 #[async_trait::async_trait]
 impl Volumes for FakeVolumes {
     async fn find(&self, name: &str) -> Result<Option<PathBuf>> {
         match self.calls_until_failure.fetch_sub(1, Ordering::Relaxed) {
-            0 => Err(problem("interrupted")),
+            0 => {
+                self.calls_until_failure.fetch_add(self.stays_down.into(), Ordering::Relaxed);
+                Err(problem("interrupted"))
+            }
             _ => Ok(Some(self.at(name)).filter(|dir| dir.exists())),
         }
     }
@@ -38,7 +45,31 @@ impl FakeVolumes {
     fn new(parent: &Path, calls_until_failure: i32) -> FakeVolumes {
         let dir = tempfile::tempdir_in(parent).unwrap();
         fill(&dir.path().join("a"), "old");
-        FakeVolumes { dir, calls_until_failure: calls_until_failure.into() }
+        FakeVolumes {
+            dir,
+            calls_until_failure: calls_until_failure.into(),
+            stays_down: false,
+            agent_dir: tempfile::tempdir_in(parent).unwrap(),
+        }
+    }
+
+    fn marks(&self) -> UnfinishedInstalls {
+        UnfinishedInstalls::of(self.agent_dir.path())
+    }
+
+    fn blocked(&self) -> [bool; 3] {
+        ["a", "b", "other"].map(|name| self.marks().check([&name.to_owned()]).is_err())
+    }
+
+    fn contents(&self) -> [String; 2] {
+        ["a", "b"].map(|name| content(&self.at(name)))
+    }
+
+    async fn resume(&self, mirror: &Mirror) {
+        self.calls_until_failure.store(-1, Ordering::Relaxed);
+        for mark in self.marks().list().unwrap() {
+            crate::copies::install::resume(self, &self.marks(), NodeId(1), mirror, &mark).await.unwrap();
+        }
     }
 
     fn at(&self, name: &str) -> PathBuf {
@@ -48,7 +79,7 @@ impl FakeVolumes {
     async fn install(&self, mirror: &Mirror, names: [&str; 2], generation: u64) -> Result<Vec<String>> {
         let target = |name: &str| TargetVolume { from: name.into(), docker_name: name.into(), labels: Labels::new() };
         let step = InstallStep { volumes: names.map(target).into(), generation };
-        crate::copies::install::install(self, NodeId(1), mirror, &step).await
+        crate::copies::install::install(self, &self.marks(), NodeId(1), mirror, &step).await
     }
 
     /// Returns the directory with the previous content.
@@ -77,6 +108,7 @@ async fn a_repeat_finishes_an_install_that_was_interrupted_anywhere_also_across_
                     && content(&volumes.at(name)) == "new"
             };
             assert_eq!(is_new("a"), is_new("b"), "only one was replaced: {first:?}");
+            assert_eq!(volumes.blocked(), [false; 3]);
             volumes.assert_installs(&mirror).await;
             if first.is_ok() {
                 break;
@@ -111,4 +143,51 @@ async fn a_refused_install_changes_nothing() {
     }
     assert_eq!(content(&volumes.at("a")), "old");
     mirror.whole_copy(GENERATION).await.unwrap();
+}
+
+/// Returns whether it got through.
+async fn install_until_killed(dir: &Path, calls: i32) -> (Mirror, FakeVolumes, bool) {
+    let mirror = filled(&storage_in(&dir.join(calls.to_string()))).await;
+    let volumes = FakeVolumes { stays_down: true, ..FakeVolumes::new(dir, calls) };
+    let is_done = volumes.install(&mirror, ["a", "b"], GENERATION).await.is_ok();
+    (mirror, volumes, is_done)
+}
+
+#[tokio::test]
+async fn a_mix_is_blocked_until_the_next_agent_has_finished_it() {
+    let (dir, mut mixes) = (tempfile::tempdir_in(MEMORY).unwrap(), 0);
+    for calls in 0.. {
+        let (mirror, volumes, is_done) = install_until_killed(dir.path(), calls).await;
+        if volumes.contents() == ["new", ""] {
+            mixes += 1;
+            assert_eq!(volumes.blocked(), [true, true, false]);
+        }
+        volumes.resume(&mirror).await;
+        assert!(volumes.contents() == ["new", "new"] || volumes.contents() == ["old", ""]);
+        assert_eq!(volumes.blocked(), [false; 3]);
+        if is_done {
+            break;
+        }
+    }
+    assert!(mixes > 0);
+}
+
+#[tokio::test]
+async fn a_mix_whose_copy_is_gone_is_blocked_until_another_restore() {
+    let dir = tempfile::tempdir_in(MEMORY).unwrap();
+    for calls in 0.. {
+        let (mirror, volumes, is_done) = install_until_killed(dir.path(), calls).await;
+        assert!(!is_done, "there was no mix");
+        if volumes.contents() == ["new", ""] {
+            mirror.clear().await.unwrap();
+            ["a", "b"].iter().for_each(|name| fill(&mirror.restored().join(name), "newer"));
+            crate::copies::storage::save(mirror.restored_mark(), &(GENERATION + 1)).await.unwrap();
+            volumes.resume(&mirror).await;
+            assert_eq!(volumes.blocked(), [true, true, false]);
+            volumes.install(&mirror, ["a", "b"], GENERATION + 1).await.unwrap();
+            assert_eq!(volumes.contents(), ["newer", "newer"]);
+            assert_eq!(volumes.blocked(), [false; 3]);
+            break;
+        }
+    }
 }
