@@ -85,6 +85,9 @@ impl Copier {
         };
         let installed = Box::pin(async {
             let mirror = progress.cancellable(stopped).await?;
+            if group.first().standby.mirror().is_some_and(|standby| standby.is_at(&mirror)) {
+                self.commit(CopyChange::UseUpStandby { set: group.set() }).await?;
+            }
             self.install(&mirror, targets, progress).await.map(|()| mirror)
         });
         let installed = tokio::select! {

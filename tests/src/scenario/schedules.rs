@@ -42,10 +42,12 @@ impl World {
                     self.start_and_stop_tasks()?;
                 }
             }
-            ["copies", "promote"] => {
+            // After `begin-promotion` the leader dies, while the node installs the copy.
+            ["copies", how @ ("promote" | "begin-promotion")] => {
                 let volume = self.state.volumes().find(|volume| volume.is_live()).ok_or("there is no volume")?;
                 match copies::promotion::of(&self.state, volume) {
-                    Ok(found) => self.perform(Work::Promote(found), true),
+                    Ok(found) if how == "promote" => self.perform(Work::Promote(found), true),
+                    Ok(found) => self.begin_promotion(&found.group),
                     Err(why) => self.say(format!("refused: {why}")),
                 }
             }
@@ -113,7 +115,7 @@ impl World {
                 return self.change_copies(CopyChange::DropStandby { set: group.set() });
             }
             Work::Promote(found) => {
-                self.change_copies(CopyChange::Lock { set: found.group.set(), prolong: false });
+                self.begin_promotion(&found.group);
                 return self.change_copies(CopyChange::Switch {
                     set: found.group.set(),
                     to: found.mirror,
@@ -126,6 +128,11 @@ impl World {
         let copy = GoodCopy { place, taken: self.now, taken_at: Wall(self.now.0), bytes: 1, pause_ms: 1 };
         let outcome = succeeds.then_some(copy).ok_or("no space left".to_owned());
         self.change_copies(CopyChange::Copied { set: group.set(), kind, outcome, warnings: Vec::new() });
+    }
+
+    fn begin_promotion(&mut self, group: &copies::Group) {
+        self.change_copies(CopyChange::Lock { set: group.set(), prolong: false });
+        self.change_copies(CopyChange::UseUpStandby { set: group.set() });
     }
 
     fn change_copies(&mut self, change: CopyChange) {

@@ -4,6 +4,7 @@ use proto_model::id::NodeId;
 use proto_model::revision::{Time, Wall};
 
 use super::group::{Group, takes_copies};
+use super::promotion;
 use crate::model::Volume;
 use crate::model::copies::CopyLog;
 use crate::state::State;
@@ -17,9 +18,13 @@ pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option
     let must_move =
         |log: &CopyLog| log.mirror().is_some_and(|mirror| state.node(mirror.node).is_none_or(|node| node.draining));
     let is_due = |log: &CopyLog| match (&log.failure, &log.last_good) {
-        (Some(failure), _) if failure.in_a_row == 1 => now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS),
+        (Some(failure), _) if failure.in_a_row == 1 || failure.cause.starts_with(promotion::FAILED) => {
+            now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS)
+        }
         (Some(failure), _) => now.since_ms(failure.at) >= every_ms,
-        (None, copy) => must_move(log) || copy.as_ref().is_none_or(|copy| copy.age_ms(now, wall) >= every_ms),
+        (None, copy) => {
+            log.is_used_up || must_move(log) || copy.as_ref().is_none_or(|copy| copy.age_ms(now, wall) >= every_ms)
+        }
     };
     // A node that only restarts is not worth a whole new copy.
     let away_since = group.first().standby.mirror().and_then(|mirror| state.node(mirror.node)?.down_since());

@@ -55,7 +55,9 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
 fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> CopyStatus {
     let (log, group) = (&volume.standby, Group::of_one(volume));
     let node = log.mirror().and_then(|mirror| state.node(mirror.node));
-    let last_good = node.and(log.last_good.clone());
+    // While the volume is lost, no new copy overwrites what a repeated promotion needs.
+    let is_used_up = log.is_used_up && volume.locked_until.is_none() && !state.is_volume_lost(volume);
+    let last_good = node.and(log.last_good.clone()).filter(|_| !is_used_up);
     let unusable = match node {
         _ if volume.locked_until.is_some() || volume.is_new => None,
         _ if let Err(why) = group.check_readable(state) => Some(why),
@@ -68,6 +70,7 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
     let late = match &last_good {
         Some(copy) => (copy.age_ms(state.clock(), wall) > max_age_ms)
             .then(|| format!("the copy is older than {}", span(max_age_ms))),
+        None if is_used_up => Some("an interrupted promotion or move has used the copy up".to_owned()),
         None => (wall.0.saturating_sub(backup::wanted_since(state, volume, CopyKind::Standby).0) > PATIENCE_MS)
             .then(|| "the first copy is not finished".to_owned()),
     };
@@ -111,7 +114,12 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
         Ok(found) => found,
         Err(why) => return Some(Vec::from_iter([why].into_iter().chain(restore)).join("; ")),
     };
-    let copy = format!("the standby copy on {}, which was taken {when}", state.node_name(found.mirror.node));
+    let doubt = if volume.standby.is_used_up && volume.locked_until.is_none() {
+        ", unless an interrupted attempt has used it up"
+    } else {
+        ""
+    };
+    let copy = format!("the standby copy on {}, which was taken {when}{doubt}", state.node_name(found.mirror.node));
     Some(match (promotion::automatic_at(state, &found), &volume.standby.failure) {
         (Ok(_), Some(failure)) if failure.cause.starts_with(promotion::FAILED) => {
             format!("{}; the cluster keeps trying", failure.cause)

@@ -13,6 +13,10 @@ pub struct CopyLog {
     pub last_good: Option<GoodCopy>,
     /// Set while the latest attempt has failed.
     pub failure: Option<CopyFailure>,
+    /// A promotion or move has begun to install the standby copy, so its node may no longer have it. The record stays,
+    /// because a promotion can be repeated.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub is_used_up: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +130,10 @@ pub enum CopyChange {
         to: Mirror,
         cause: SwitchCause,
     },
+    /// Their standby copy is about to be installed.
+    UseUpStandby {
+        set: VolumeSet,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,6 +150,13 @@ impl CopyLog {
             CopyPlace::Mirror(mirror) => Some(mirror),
             CopyPlace::Target(_) => None,
         }
+    }
+}
+
+impl Mirror {
+    /// Whether both are one directory, of whatever generation.
+    pub fn is_at(&self, other: &Mirror) -> bool {
+        (self.node, &self.name) == (other.node, &other.name)
     }
 }
 

@@ -48,6 +48,8 @@ pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
     all.iter().for_each(|(_, command)| accept(&mut state, command));
     let change = Box::new(CopyChange::RemoveTarget { name: "far".to_owned() });
     all.push(("remove-target-11", Command::ChangeCopies { change }));
+    let set = Group::of_one(state.volumes().next().expect("its task has a volume")).set();
+    all.push(("use-up-standby-11", Command::ChangeCopies { change: Box::new(CopyChange::UseUpStandby { set }) }));
     (all, state)
 }
 

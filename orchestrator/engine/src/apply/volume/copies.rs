@@ -60,6 +60,9 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::Unlock { set } => records(state, set)?
             .iter()
             .for_each(|volume| update(state, &volume.key, |volume| volume.locked_until = None)),
+        CopyChange::UseUpStandby { set } => records(state, set)?
+            .iter()
+            .for_each(|volume| update(state, &volume.key, |volume| volume.standby.is_used_up = true)),
         CopyChange::Switch { set, to, cause } => switch(state, set, to, *cause)?,
     }
     Ok(())
@@ -72,7 +75,7 @@ fn records(state: &State, set: &VolumeSet) -> Result<Vec<Arc<Volume>>, String> {
 fn note(log: &mut CopyLog, outcome: &CopyOutcome, at: Time) {
     let in_a_row = log.failure.take().map_or(1, |failure| failure.in_a_row.saturating_add(1));
     match outcome {
-        Ok(copy) => log.last_good = Some(copy.clone()),
+        Ok(copy) => (log.last_good, log.is_used_up) = (Some(copy.clone()), false),
         Err(cause) => log.failure = Some(CopyFailure { cause: cause.clone(), at, in_a_row }),
     }
 }
@@ -91,7 +94,9 @@ fn announce(
         Err(cause) => Some(("failed", cause.clone())),
         Ok(CopyPlace::Target(name)) => Some(("saved", format!("to {name}"))),
         Ok(CopyPlace::Mirror(to))
-            if before.failure.is_none() && before.mirror().is_some_and(|was| was.node == to.node) =>
+            if before.failure.is_none()
+                && !before.is_used_up
+                && before.mirror().is_some_and(|was| was.node == to.node) =>
         {
             None
         }
@@ -137,7 +142,7 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
             SwitchCause::Restore => state.record(volume.key.title(), "volume-restored", format!("on {host}")),
             SwitchCause::Move => {}
         }
-        if volume.standby.mirror().is_some_and(|used| (used.node, &used.name) == (to.node, &to.name)) {
+        if volume.standby.mirror().is_some_and(|used| used.is_at(to)) {
             update(state, &volume.key, |volume| *volume.standby = CopyLog::default());
         }
         if to.node == set.node {
