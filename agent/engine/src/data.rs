@@ -26,26 +26,52 @@ pub fn verify(checks: &[&DataCheck], now: &Inventory) -> Result<(), String> {
 
 fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
     let (what, title) = (describe(&check.name), &check.title);
+    let promote = check.has_standby.then(|| format!("continue on its standby copy: `ctl volume promote {title}`"));
+    let empty = format!("start without its data: `ctl volume use {title} --empty`");
     let Some(found) = now.found.get(&check.name) else {
-        let hint = format!("bring it back, or start without its data: `ctl volume use {title} --empty`");
+        let hint = format!("bring it back, or {}", promote.unwrap_or(empty));
         return check.must_exist.then(|| format!("{what} is gone from its node; {hint}"));
     };
     if found.is_empty_in_place_of(check.directory_id) {
-        let hint =
-            format!("mount its disk or bring it back, or start without its data: `ctl volume use {title} --empty`");
+        let hint = format!("mount its disk or bring it back, or {empty}");
         return Some(format!("{what} is empty, and is not the directory that had the data; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled && found.is_empty {
-        let hint = format!("restore it, or start without its data: `ctl volume use {title} --empty`");
+        let hint = promote.unwrap_or_else(|| format!("restore it, or {empty}"));
         return Some(format!("{what} was deleted, and an empty one has taken its place; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled {
-        return Some(format!(
-            "{what} was deleted, and created again by something else; restore it, or accept it: `ctl volume use {title}`"
-        ));
+        let hint = promote.unwrap_or_else(|| format!("restore it, or accept it: `ctl volume use {title}`"));
+        return Some(format!("{what} was deleted, and created again by something else; {hint}"));
     }
     let container = found.foreign_writer(&check.allowed_writers).filter(|_| check.exclusive)?;
     Some(format!(
         "the container `{container}` can write to {what}; stop it, or allow it: `ctl volume allow-writer {title} {container}`"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto_model::inventory::Found;
+
+    #[test]
+    fn a_lost_volume_with_a_standby_copy_is_to_be_promoted() {
+        let plain = DataCheck {
+            name: "p_a".into(),
+            title: "p/a".into(),
+            must_exist: true,
+            labelled: true,
+            ..DataCheck::default()
+        };
+        for found in [None, Some(Found::default()), Some(Found { is_empty: true, ..Found::default() })] {
+            let found = found.map(|found| (plain.name.clone(), found)).into_iter().collect();
+            let now = Inventory { found, ..Inventory::default() };
+            for has_standby in [false, true] {
+                let said = verify(&[&DataCheck { has_standby, ..plain.clone() }], &now).unwrap_err();
+                assert_eq!(said.contains("`ctl volume promote p/a`"), has_standby, "{said}");
+                assert_eq!(said.contains("`ctl volume use p/a"), !has_standby, "{said}");
+            }
+        }
+    }
 }

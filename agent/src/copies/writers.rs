@@ -41,9 +41,10 @@ impl Sources {
         UnfinishedInstalls::of(&context.data_dir).check(checks.iter().map(|check| &check.name)).map_err(problem)?;
         let inventory = context.runtime.inventory(&context.identity, &asked, Scope::Asked).await?;
         let mut dirs = Vec::new();
-        for v1::DataCheck { name, title, must_exist, labelled, .. } in checks.iter().cloned() {
+        for v1::DataCheck { name, title, must_exist, labelled, has_standby, .. } in checks.iter().cloned() {
             // Foreign writers are no obstacle, because they are paused too.
-            let check = DataCheck { name: name.clone(), title, must_exist, labelled, ..DataCheck::default() };
+            let check =
+                DataCheck { name: name.clone(), title, must_exist, labelled, has_standby, ..DataCheck::default() };
             crate::engine::data::verify(&[&check], &inventory)
                 .map_err(|why| problem(why.trim_start_matches(proto::cause::DATA_BLOCKED)))?;
             let dir = context.runtime.find(&name).await?.ok_or_else(|| {

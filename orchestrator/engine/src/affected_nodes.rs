@@ -69,6 +69,12 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         if was != is {
             nodes.extend(old.or(new).map(|node| node.info.id));
         }
+        // Data checks say whether a volume has a standby copy.
+        if let (Some(removed), None) = (old, new) {
+            let copied =
+                after.volumes().filter(|v| v.standby.mirror().is_some_and(|copy| copy.node == removed.info.id));
+            nodes.extend(copied.map(|volume| volume.key.node));
+        }
     }
     if all { AffectedNodes::All } else { AffectedNodes::These(nodes) }
 }

@@ -102,6 +102,8 @@ pub fn checks(state: &State, task: &Task) -> Vec<DataCheck> {
         labelled: record.is_some_and(|volume| volume.labelled),
         directory_id: record.map_or(0, |volume| volume.directory_id),
         exclusive,
+        has_standby: record
+            .is_some_and(|volume| volume.standby.mirror().is_some_and(|copy| state.node(copy.node).is_some())),
         allowed_writers: state.grants(name).map(|grants| grants.writers.clone()).unwrap_or_default(),
         anonymous: record.is_some_and(|volume| volume.key.slot().is_some()),
     };

@@ -142,6 +142,9 @@ pub struct DataCheck {
     pub allowed_writers: BTreeSet<String>,
     /// It is an anonymous volume, which the container mounts only if its image or manifest still asks for one.
     pub anonymous: bool,
+    /// It has a standby copy, so the servers refuse to go on without its data.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_standby: bool,
 }
 
 /// Whether Docker chose a volume's name.

@@ -24,6 +24,7 @@ mirror!(DataCheck {
     exclusive: same,
     allowed_writers: set,
     anonymous: same,
+    has_standby: same,
 });
 
 impl From<&Inventory> for v1::DataInventory {
