@@ -81,7 +81,7 @@ impl Copies {
                 step.keep.extend(marks.list()?.into_iter().map(|mark| mark.mirror));
                 blocking(move || storage.sweep(Some(&owner), &step.keep)).await.map(|()| MirrorResult::default())
             }
-            Step::Restic(step) => Box::pin(restic::perform(&storage, &name, &owner, step, leader.inputs, cancel)).await,
+            Step::Restic(step) => Box::pin(restic::perform(&storage, &name, &owner, step, leader, cancel)).await,
         }
     }
 

@@ -78,15 +78,15 @@ impl Copier {
         Ok(listed.snapshots.iter().filter_map(|snapshot| snapshot_tags::read(name, snapshot)).collect())
     }
 
-    pub(crate) async fn verify(&self, name: &str, read_data: bool) -> Result<(), Status> {
+    pub(crate) async fn verify(&self, name: &str, read_data: bool, progress: &Progress) -> Result<(), Status> {
         let target = self.target(name)?;
         let _repository = self.claim_repository(&target).await;
         let step = self.restic(&target, Restic::Check(v1::ResticCheck { read_data }))?;
-        self.ask(self.any_node(&target.location)?, NO_MIRROR, step).await.map(drop)
+        self.follow(self.any_node(&target.location)?, NO_MIRROR, step, progress).await.map(drop)
     }
 
     /// For an operator. It removes no snapshots, so that one from before a risky change outlasts one from after it.
-    pub(crate) async fn back_up_now(&self, group: &Group, policy: BackupPolicy) -> Copied {
+    pub(crate) async fn back_up_now(&self, group: &Group, policy: BackupPolicy, progress: &Progress) -> Copied {
         let _claim = self.claims.claim(&group.mirror_name(CopyKind::Backup.as_str())).await;
         let state = self.state();
         let now = group.in_state(&state);
@@ -98,16 +98,16 @@ impl Copier {
             group.node(),
         ));
         checked.map_err(Status::failed_precondition)?;
-        self.back_up(group, &BackupPolicy { keep: Default::default(), ..policy }).await
+        self.back_up(group, &BackupPolicy { keep: Default::default(), ..policy }, progress).await
     }
 
     /// The caller has claimed the mirror.
-    pub(super) async fn back_up(&self, group: &Group, policy: &BackupPolicy) -> Copied {
-        let copied = Box::pin(self.capture_and_upload(group, policy)).await;
+    pub(super) async fn back_up(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Copied {
+        let copied = Box::pin(self.capture_and_upload(group, policy, progress)).await;
         self.record(group, CopyKind::Backup, copied).await
     }
 
-    async fn capture_and_upload(&self, group: &Group, policy: &BackupPolicy) -> Copied {
+    async fn capture_and_upload(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Copied {
         let (state, target) = (self.state(), self.target(&policy.target)?);
         let (before, after) = (hooks(&state, group, &policy.before)?, hooks(&state, group, &policy.after)?);
         let step = v1::CaptureStep { before, after, ..capture_step(&state, group, CaptureMode::Paused) };
@@ -122,18 +122,19 @@ impl Copier {
             ..Default::default()
         };
         let _repository = self.claim_repository(&target).await;
-        let uploaded = self.ask(group.node(), &mirror, self.restic(&target, Restic::Backup(upload))?).await?;
+        let uploaded =
+            self.follow(group.node(), &mirror, self.restic(&target, Restic::Backup(upload))?, progress).await?;
         Ok((copy, [captured.warnings, uploaded.warnings].concat()))
     }
 
-    pub(crate) async fn save_state(&self, name: &str) -> Copied {
-        let copied = Box::pin(self.upload_state(name)).await;
+    pub(crate) async fn save_state(&self, name: &str, progress: &Progress) -> Copied {
+        let copied = Box::pin(self.upload_state(name, progress)).await;
         let (outcome, warnings) = for_log(&copied);
         self.commit(CopyChange::StateSaved { target: name.to_owned(), outcome, warnings }).await?;
         copied
     }
 
-    async fn upload_state(&self, name: &str) -> Copied {
+    async fn upload_state(&self, name: &str, progress: &Progress) -> Copied {
         let target = self.target(name)?;
         let _repository = self.claim_repository(&target).await;
         let (state, node) = (self.state(), self.any_node(&target.location)?);
@@ -158,7 +159,7 @@ impl Copier {
             let _ = stream.input.send(Input::Eof(true).into()).await;
             Ok(())
         };
-        let ((), result) = tokio::try_join!(send, self.result(node, &mut stream.output))?;
+        let ((), result) = tokio::try_join!(send, self.result(node, &mut stream.output, progress))?;
         Ok((copy, result.warnings))
     }
 
@@ -179,7 +180,7 @@ impl Copier {
         let directories = volumes.iter().map(|volume| volume.from.clone()).collect();
         let download =
             Restic::Restore(v1::ResticRestore { snapshot: snapshot.id, directories, generation: mirror.generation.0 });
-        progress.cancellable(self.ask(mirror.node, &mirror.name, self.restic(&target, download)?)).await?;
+        progress.cancellable(self.follow(mirror.node, &mirror.name, self.restic(&target, download)?, progress)).await?;
         // The download may have taken hours.
         match destination(Some(mirror.node))?.replaced {
             Some(group) => {

@@ -122,17 +122,33 @@ impl Copier {
         &self,
         node: NodeId,
         output: &mut tonic::Streaming<v1::StreamOutput>,
+        progress: &Progress,
     ) -> Result<v1::MirrorResult, Status> {
         loop {
-            if let Output::MirrorResult(result) = self.next(node, output).await? {
-                return Ok(result);
+            match self.next(node, output).await? {
+                Output::MirrorResult(result) => return Ok(result),
+                Output::Stderr(warning) => {
+                    progress.warn(format!("{}: {}", self.state().node_name(node), String::from_utf8_lossy(&warning)))
+                }
+                _ => {}
             }
         }
     }
 
     async fn ask(&self, node: NodeId, mirror: &str, step: Step) -> Result<v1::MirrorResult, Status> {
+        self.follow(node, mirror, step, &Progress::default()).await
+    }
+
+    /// Like `ask`, and passes the node's warnings on.
+    async fn follow(
+        &self,
+        node: NodeId,
+        mirror: &str,
+        step: Step,
+        progress: &Progress,
+    ) -> Result<v1::MirrorResult, Status> {
         let mut stream = Box::pin(self.open(node, mirror, step)).await?;
-        Box::pin(self.result(node, &mut stream.output)).await
+        Box::pin(self.result(node, &mut stream.output, progress)).await
     }
 }
 

@@ -102,8 +102,8 @@ impl Copier {
     async fn perform(&self, work: Work) -> Result<(), Status> {
         match work {
             Work::Standby(group, to) => self.renew_standby(&group, to).await.map(drop),
-            Work::Backup(group, policy) => self.back_up(&group, &policy).await.map(drop),
-            Work::SaveState(target) => self.save_state(&target).await.map(drop),
+            Work::Backup(group, policy) => self.back_up(&group, &policy, &Progress::default()).await.map(drop),
+            Work::SaveState(target) => self.save_state(&target, &Progress::default()).await.map(drop),
             Work::DropStandby(group) => self.commit(CopyChange::DropStandby { set: group.set() }).await,
             Work::Promote(found) => {
                 let Err(status) = self.promote(&found, &Progress::default()).await else { return Ok(()) };

@@ -2,6 +2,7 @@
 
 mod process;
 mod program;
+mod retries;
 mod snapshots;
 
 use proto::streams::Input;
@@ -12,7 +13,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::step::{CopyError, Result, problem, unless_cancelled};
+use super::step::{CopyError, LeaderStream, Result, problem, unless_cancelled};
 use super::storage::{Mirror, Purpose, Storage, check_file_name, create_dir, save};
 use super::swap::{DirectoryId, sync};
 use process::{NO_BUCKET, Options, Restic};
@@ -27,10 +28,10 @@ pub(super) async fn perform(
     name: &str,
     owner: &str,
     step: ResticStep,
-    inputs: mpsc::Receiver<Input>,
+    LeaderStream { inputs, outputs }: LeaderStream,
     cancel: &CancellationToken,
 ) -> Result<MirrorResult> {
-    let restic = Restic::new(storage, step.repository.unwrap_or_default(), cancel).await?;
+    let restic = Restic::new(storage, step.repository.unwrap_or_default(), outputs, cancel).await?;
     let mut result = MirrorResult::default();
     match step.command.ok_or_else(|| problem("the node's agent is too old for this; upgrade it"))? {
         Command::Init(_) => result.created = init(&restic).await?,

@@ -1,6 +1,7 @@
 //! Runs one restic command: with its secrets in the environment only, and with limits on its time and output.
 
-use proto::v1::Repository;
+use proto::streams::Output;
+use proto::v1::{Repository, StreamOutput};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -8,17 +9,20 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::Child;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::program::Program;
+use super::retries::{Outage, Retries};
 use crate::copies::step::{CopyError, Result, problem, unless_cancelled};
 use crate::copies::storage::{Mirror, Storage, create_dir};
 
 /// Time between SIGINT and SIGKILL, in which restic removes its lock.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(4);
-/// A command is stalled if it reads and writes less than `PROGRESS_MIN_BYTES` for so long. Retries alone stay below that.
+/// A command is stalled if it reads and writes less than `PROGRESS_MIN_BYTES` for so long.
 const STALLED_AFTER: Duration = Duration::from_secs(300);
+const STALL_REPORTED_AFTER: Duration = Duration::from_secs(30);
 const PROGRESS_MIN_BYTES: u64 = 256 << 10;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const LOCK_AGAIN_AFTER_MS: u64 = 2_000;
@@ -41,6 +45,7 @@ pub struct Restic {
     pub repository: Repository,
     pub cache: PathBuf,
     scratch: Mirror,
+    leader: mpsc::Sender<StreamOutput>,
     cancel: CancellationToken,
 }
 
@@ -61,7 +66,12 @@ pub struct Outcome {
 }
 
 impl Restic {
-    pub async fn new(storage: &Storage, repository: Repository, cancel: &CancellationToken) -> Result<Restic> {
+    pub async fn new(
+        storage: &Storage,
+        repository: Repository,
+        leader: mpsc::Sender<StreamOutput>,
+        cancel: &CancellationToken,
+    ) -> Result<Restic> {
         let is_reserved = |name: &&String| name.contains('=') || RESERVED.iter().any(|prefix| name.starts_with(prefix));
         if let Some(name) = repository.environment.keys().find(is_reserved) {
             return Err(problem(format!("a backup target cannot set the variable `{name}`; remove it")));
@@ -74,7 +84,7 @@ impl Restic {
             Program::find().await.map_err(|why| problem(format!("{why}; install restic 0.14 or later on the node")))?;
         let (scratch, cache) = (storage.temporary().await?, storage.restic_cache());
         create_dir(&cache)?;
-        Ok(Restic { program, repository, cache, scratch, cancel: cancel.clone() })
+        Ok(Restic { program, repository, cache, scratch, leader, cancel: cancel.clone() })
     }
 
     /// Returns the standard output.
@@ -137,11 +147,26 @@ impl Restic {
         command.spawn().map_err(|error| problem(format!("cannot start restic: {error}")))
     }
 
+    /// For the operator who waits. It is dropped rather than holding restic up.
+    fn warn(&self, warning: String) {
+        tracing::warn!("{warning}");
+        let _ = self.leader.try_send(Output::Stderr(warning.into()).into());
+    }
+
     /// Keeps the last lines.
     async fn read_errors(&self, from: impl AsyncRead + Unpin, said: &mut VecDeque<String>) -> Result<()> {
-        let (mut from, mut bytes) = (BufReader::new(from), Vec::new());
+        let (mut from, mut bytes, mut retries) = (BufReader::new(from), Vec::new(), Retries::default());
         while (&mut from).take(LINE_MAX_BYTES).read_until(b'\n', &mut bytes).await? > 0 {
             let text = redacted(plain_text(&std::mem::take(&mut bytes)), &self.repository);
+            match retries.note(&text, Instant::now()).filter(|_| !text.contains(NO_BUCKET)) {
+                Some(Outage::Begins(cause)) => self
+                    .warn(format!("restic cannot use the storage, and tries again for about a minute: {cause:.200}")),
+                Some(Outage::Lasts) => {
+                    said.drain(..said.len().saturating_sub(1));
+                    return Err(problem("was stopped because the storage keeps failing"));
+                }
+                None => {}
+            }
             // After a failure restic keeps trying to remove its lock, which would push the cause out.
             if text.contains("Remove(<lock/") && !said.is_empty() {
                 continue;
@@ -157,7 +182,7 @@ impl Restic {
     }
 
     async fn until_limit(&self, pid: u32, options: Options<'_>) -> &'static str {
-        let (mut progress_at, mut progress_bytes) = (Instant::now(), 0);
+        let (mut progress_at, mut progress_bytes, mut reported) = (Instant::now(), 0, None);
         loop {
             if options.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return "could not use the storage in time";
@@ -169,6 +194,11 @@ impl Restic {
                 Some(bytes) if bytes < progress_bytes + PROGRESS_MIN_BYTES => {}
                 // Without the kernel's counters, only restic's own timeouts apply.
                 bytes => (progress_at, progress_bytes) = (Instant::now(), bytes.unwrap_or(0)),
+            }
+            let is_slow = options.deadline.is_none() && progress_at.elapsed() > STALL_REPORTED_AFTER;
+            if is_slow && reported.replace(progress_at) != Some(progress_at) {
+                let minutes = STALLED_AFTER.as_secs() / 60;
+                self.warn(format!("restic makes no progress, and is stopped if that lasts for {minutes} minutes"));
             }
             if progress_at.elapsed() > STALLED_AFTER {
                 return "has made no progress for minutes; check that the node reaches the storage";

@@ -6,7 +6,7 @@ use proto::v1::{MirrorResult, Repository, ResticBackup, ResticCheck, ResticResto
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::copies::step::Result;
+use crate::copies::step::{LeaderStream, Result};
 
 async fn run_with(dir: &Path, password: &str, command: Command, sent: Vec<Input>) -> Result<MirrorResult> {
     let location = dir.join("repository").display().to_string();
@@ -14,7 +14,8 @@ async fn run_with(dir: &Path, password: &str, command: Command, sent: Vec<Input>
     let (sender, inputs) = tokio::sync::mpsc::channel(8);
     sent.into_iter().for_each(move |input| sender.try_send(input).unwrap());
     let step = ResticStep { repository, command: Some(command) };
-    Box::pin(crate::copies::restic::perform(&storage_in(dir), "m", "us", step, inputs, &CancellationToken::new())).await
+    let leader = LeaderStream { inputs, outputs: tokio::sync::mpsc::channel(1).0 };
+    Box::pin(crate::copies::restic::perform(&storage_in(dir), "m", "us", step, leader, &CancellationToken::new())).await
 }
 
 async fn run(dir: &Path, command: Command) -> Result<MirrorResult> {

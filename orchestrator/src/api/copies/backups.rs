@@ -65,7 +65,7 @@ pub(super) async fn verify(api: &Api, call: &CallContext, request: v1::VerifyBac
     api.with_progress(async move |api, progress| {
         for name in &names {
             progress.say(format!("checking {name}"));
-            progress.cancellable(api.copier.verify(name, !request.quick)).await?;
+            progress.cancellable(api.copier.verify(name, !request.quick, &progress)).await?;
         }
         Ok(format!(
             "restic found no errors in the {} of {}",
@@ -97,12 +97,12 @@ pub(super) async fn run(api: &Api, call: &CallContext, request: v1::RunBackupReq
         for (group, policy) in groups {
             let what = format!("{} to {}", group.title(), policy.target);
             progress.say(format!("saving {what}"));
-            outcomes.push((what, progress.cancellable(api.copier.back_up_now(&group, policy)).await));
+            outcomes.push((what, progress.cancellable(api.copier.back_up_now(&group, policy, &progress)).await));
         }
         for target in targets {
             let what = format!("the cluster's state to {target}");
             progress.say(format!("saving {what}"));
-            outcomes.push((what, progress.cancellable(api.copier.save_state(&target)).await));
+            outcomes.push((what, progress.cancellable(api.copier.save_state(&target, &progress)).await));
         }
         outcomes
             .iter()
