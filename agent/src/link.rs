@@ -17,14 +17,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Code, Status};
 
 use crate::files::BlobSource;
 
 const WELCOME_WITHIN: Duration = Duration::from_secs(5);
 /// Time for a server to send a config or secret.
 const FETCHED_WITHIN: Duration = Duration::from_secs(10);
+/// A transfer that is cut is repeated for this long, which outlasts an election, and at least this often.
+const RESUMED_FOR: Duration = Duration::from_secs(20);
+const RESUMES_MIN: u32 = 3;
+const RESUME_AFTER: Duration = Duration::from_millis(500);
 
 /// The server address from the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -260,7 +266,11 @@ impl BlobSource for ServerBlobs {
     async fn fetch_artifact(&self, project: &ProjectName, id: &str) -> Result<(), String> {
         let artifact = Some(v1::ArtifactKey { project: project.to_string(), id: id.to_owned() });
         let request = v1::FetchArtifactRequest { node: self.node.to_string(), artifact };
-        let answer = client(self.link.bulk_channel()).fetch_artifact(request).await;
+        let ask = || {
+            let (mut client, request) = (client(self.link.bulk_channel()), request.clone());
+            async move { client.fetch_artifact(request).await }
+        };
+        let answer = across_elections(ask).await;
         answer.map(drop).map_err(|status| proto::peer::explain_status(&status))
     }
 
@@ -270,5 +280,47 @@ impl BlobSource for ServerBlobs {
         let asked = client.fetch_registry_access(v1::FetchRegistryAccessRequest { node, project, image });
         let answer = tokio::time::timeout(FETCHED_WITHIN, asked).await.ok().and_then(Result::ok);
         answer.map(|answer| answer.into_inner().into()).unwrap_or_default()
+    }
+}
+
+/// An election cuts a transfer, and the new leader reaches the nodes only a moment later. Whole layers are kept.
+async fn across_elections<T, F: Future<Output = Result<T, Status>>>(ask: impl Fn() -> F) -> Result<T, Status> {
+    let (mut first_cut, mut resumes) = (None, 0);
+    loop {
+        let status = match ask().await {
+            Ok(answer) => return Ok(answer),
+            Err(status) => status,
+        };
+        // Only the transport's errors have a source.
+        let is_cut =
+            matches!(status.code(), Code::Unavailable | Code::Aborted) || std::error::Error::source(&status).is_some();
+        if !is_cut || first_cut.get_or_insert_with(Instant::now).elapsed() >= RESUMED_FOR && resumes >= RESUMES_MIN {
+            return Err(status);
+        }
+        resumes += 1;
+        tokio::time::sleep(RESUME_AFTER).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_transfer_outlasts_an_election_but_no_refusal_or_outage() {
+        for (code, fails_for_s, outcome) in [
+            (Code::Unavailable, 5, (true, 5)),
+            (Code::Aborted, 5, (true, 5)),
+            (Code::NotFound, 5, (false, 0)),
+            (Code::Unavailable, 600, (false, RESUMED_FOR.as_secs())),
+        ] {
+            let began = Instant::now();
+            let ask = || {
+                std::future::ready(
+                    (began.elapsed().as_secs() >= fails_for_s).then_some(()).ok_or(Status::new(code, "")),
+                )
+            };
+            assert_eq!((across_elections(ask).await.is_ok(), began.elapsed().as_secs()), outcome, "{code}");
+        }
     }
 }

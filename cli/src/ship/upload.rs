@@ -23,7 +23,7 @@ const REDRAW_EVERY: Duration = Duration::from_millis(100);
 const LINE_EVERY: Duration = Duration::from_secs(10);
 
 /// A change of leader cuts the stream, and the next one goes on after the last whole layer.
-const RESUMES_MAX: usize = 2;
+const RESUMES_MAX: usize = 5;
 const RESUME_AFTER: Duration = Duration::from_secs(1);
 
 /// Writes the layer with this digest, compressed. It may block.
@@ -74,7 +74,9 @@ async fn send_resuming(
 ) -> Result<Vec<String>, Failure> {
     for _ in 0..RESUMES_MAX {
         match send(shipment, put.clone(), Arc::clone(&write), progress).await {
-            Err(failure) if failure.exit == Exit::TimedOut => tokio::time::sleep(RESUME_AFTER).await,
+            Err(failure) if matches!(failure.exit, Exit::TimedOut | Exit::Unreachable) => {
+                tokio::time::sleep(RESUME_AFTER).await
+            }
             outcome => return outcome,
         }
     }

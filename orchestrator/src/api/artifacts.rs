@@ -9,7 +9,7 @@ use proto::v1;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use super::changes::invalid;
 use super::deployment::artifact_view;
@@ -50,10 +50,8 @@ impl Api {
                 () = api.stop.cancelled() => Err(Status::unavailable("the server is going down")),
                 () = sender.closed() => return,
             };
-            let problem = stored.err().map(|status| status.message().to_owned()).unwrap_or_default();
-            let end = v1::StreamEnd { exit_code: (!problem.is_empty()).into(), problem };
             // The client may have gone.
-            let _ = sender.send(Ok(Output::End(end).into())).await;
+            let _ = sender.send(last_message(stored)).await;
         });
         Ok(Box::pin(ReceiverStream::new(outputs)))
     }
@@ -153,6 +151,16 @@ impl Api {
         );
         Err(call.refused(project.as_str(), String::new(), Status::permission_denied(why)))
     }
+}
+
+/// ctl resumes an upload whose stream was cut, and gives up on one that ends with a problem.
+fn last_message(stored: Result<(), Status>) -> Result<v1::StreamOutput, Status> {
+    let problem = match stored {
+        Err(status) if matches!(status.code(), Code::Unavailable | Code::Aborted) => return Err(status),
+        Err(status) => status.message().to_owned(),
+        Ok(()) => String::new(),
+    };
+    Ok(Output::End(v1::StreamEnd { exit_code: (!problem.is_empty()).into(), problem }).into())
 }
 
 async fn pass_on_layer(inputs: &mut Inputs, delivery: &mut Delivery<'_>) -> Result<(), Status> {
