@@ -31,7 +31,9 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     show(session, &plan)?;
     if !args.partial {
         let hint = "nothing was changed; --partial moves the others and leaves these running";
-        all_can_leave(&plan, &hostname).map_err(|failure| failure.hint(hint))?;
+        let has_volumes = snapshot.volumes.iter().any(|volume| volume.node == id && volume.mounted);
+        let or = if has_volumes && !args.move_volumes { ", and --move-volumes takes named volumes along" } else { "" };
+        all_can_leave(&plan, &hostname).map_err(|failure| failure.hint(format!("{hint}{or}")))?;
     }
     if args.dry_run {
         return Ok(Exit::Done);

@@ -57,6 +57,12 @@ struct Removed<'a> {
     server: Option<&'a str>,
 }
 
+fn restore_command(volume: &v1::Volume) -> String {
+    let title = crate::output::volumes::title(volume);
+    let has_backup = volume.backup.as_ref().is_some_and(|backup| backup.taken_at_unix_ms.is_some());
+    if has_backup { format!("backup restore {title}") } else { format!("volume restore {title} FILE") }
+}
+
 pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit, Failure> {
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
@@ -80,10 +86,10 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
     if is_lost && !args.yes && session.terminal.can_ask {
         session.terminal.notes(needed.iter().map(|volume| {
-            let title = crate::output::volumes::title(volume);
             format!(
-                "{} will start without its data, unless you first run `{ctl} volume restore {title} FILE --to NODE`",
-                volume.services.join(", ")
+                "{} will start without its data, unless you first run `{ctl} {} --to NODE`",
+                volume.services.join(", "),
+                restore_command(volume)
             )
         }));
     }
@@ -135,8 +141,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         (None, ..) => {}
     }
     if is_lost {
-        let restores =
-            needed.iter().map(|volume| format!("{ctl} volume restore {} FILE", crate::output::volumes::title(volume)));
+        let restores = needed.iter().map(|volume| format!("{ctl} {}", restore_command(volume)));
         let add = format!("{ctl} cluster add USER@HOST{}", if server_gone.is_some() { " --server" } else { "" });
         restores.chain([add]).for_each(|command| session.terminal.say(&format!("{} {command}", paint(DIM, "next:"))));
     }

@@ -9,6 +9,7 @@ use crate::engine::copies::Group;
 use crate::engine::model::copies::GoodCopy;
 
 const OF_STATE: &str = "cluster-state";
+const LINEAGE: &str = "lineage=";
 
 /// For the cluster's state if there is no group.
 pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Vec<String> {
@@ -17,6 +18,7 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     tags.extend(
         group.iter().flat_map(|group| group.volumes()).map(|v| format!("volume={}={}", v.key.name, v.docker_name)),
     );
+    tags.extend(group.map(|group| format!("{LINEAGE}{:.8}", group.lineage())));
     tags.extend(state.cluster().map(|id| format!("cluster={id}")));
     tags.extend([format!("bytes={}", copy.bytes), format!("taken={}", copy.taken_at.0)]);
     tags
@@ -44,6 +46,16 @@ pub(super) fn read(target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::Ba
     })
 }
 
+/// The last snapshot of the same volumes from before they were created anew. `all` is sorted by time.
+pub(super) fn before_creation<'a>(all: &'a [v1::ResticSnapshot], id: &str) -> Option<&'a v1::ResticSnapshot> {
+    let tags =
+        |one: &'a v1::ResticSnapshot, name: &'static str| one.tags.iter().filter(move |tag| tag.starts_with(name));
+    let mut newest_first = all.iter().rev().skip_while(|one| one.id != id);
+    let chosen = newest_first.next()?;
+    let agrees = |other, name| tags(other, name).eq(tags(chosen, name));
+    newest_first.find(|other| agrees(*other, "project=") && agrees(*other, "volume=") && !agrees(*other, LINEAGE))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -53,6 +65,16 @@ mod tests {
             "far",
             &v1::ResticSnapshot { id: "1".into(), at_unix_ms: 9, tags: tags.split(' ').map(Into::into).collect() },
         )
+    }
+
+    #[test]
+    fn the_data_from_before_an_empty_start_is_found() {
+        let all = [("1", "a", "old"), ("2", "a", "old"), ("3", "b", "other"), ("4", "a", "new"), ("5", "a", "new")];
+        let all = all.map(|(id, key, lineage)| {
+            let tags = vec![format!("volume={key}=p_{key}"), format!("{LINEAGE}{lineage}")];
+            v1::ResticSnapshot { id: id.into(), at_unix_ms: 0, tags }
+        });
+        assert_eq!(["2", "3", "5"].map(|id| before_creation(&all, id).map(|one| &*one.id)), [None, None, Some("2")]);
     }
 
     #[test]

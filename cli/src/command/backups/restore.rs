@@ -98,10 +98,10 @@ fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) ->
     let (id, mut warnings) = (short_id(chosen), Vec::new());
     let is_taken = |key: &str| chosen.volumes.contains_key(key);
     let whole = all.iter().find(|other| other.id == chosen.id).unwrap_or(chosen);
-    let left = Vec::from_iter(whole.volumes.keys().map(String::as_str).filter(|key| !is_taken(key))).join(", ");
+    let left = Vec::from_iter(whole.volumes.keys().map(String::as_str).filter(|key| !is_taken(key))).join("`, `");
     if !left.is_empty() {
         warnings.push(format!(
-            "only part of snapshot {id} is restored: it also has {left}, so the volumes may not match afterwards"
+            "only part of snapshot {id} is restored: it also has `{left}`, so the volumes may not match afterwards"
         ));
     }
     let earlier = all.iter().filter(|b| b.at_unix_ms < chosen.at_unix_ms && b.volumes.keys().any(|key| is_taken(key)));

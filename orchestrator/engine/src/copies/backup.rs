@@ -47,6 +47,20 @@ fn merge(mut one: BackupPolicy, other: BackupPolicy) -> BackupPolicy {
     BackupPolicy { keep: if keeps_all { Retention::default() } else { keep }, ..one }
 }
 
+/// Refuses while only some volumes of a service have been restored. Their snapshot would hide the last whole one.
+pub fn check_complete(state: &State, group: &Group) -> Result<(), String> {
+    let is_left_behind = |volume: &Volume| {
+        let name = &volume.docker_name;
+        volume.is_live()
+            && !state.is_node_up(volume.key.node)
+            && volume.backups.last_good.is_some()
+            && state.record_on(group.project(), name, group.node()).is_none_or(|here| !here.is_live())
+            && group.services(state).any(|service| service.mounts(name))
+    };
+    let left = state.volumes_in(group.project()).find(|volume| is_left_behind(volume));
+    left.map_or(Ok(()), |volume| Err(format!("its service also needs {}, which is lost", volume.key.title())))
+}
+
 /// Since when the volume has existed with this kind of copy, as far as the kept releases tell.
 pub(crate) fn wanted_since(state: &State, volume: &Volume, kind: CopyKind) -> Wall {
     let asks = |release: &&Release| {

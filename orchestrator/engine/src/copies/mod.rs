@@ -62,6 +62,7 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
         if is_due
             && group
                 .check_readable(state)
+                .and(backup::check_complete(state, &group))
                 .and(backup::check(state, group.project(), &policy.target, group.node()))
                 .is_ok()
         {

@@ -75,8 +75,11 @@ pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> 
     let when = if state.is_node_up(mirror.node) { "" } else { " once that is back" };
     let command =
         if state.is_volume_lost(volume) { format!("promote {title}") } else { format!("move {title} --to {host}") };
+    let are_both_lost = !state.is_node_up(mirror.node) && !state.is_node_up(volume.key.node);
+    let restore =
+        if are_both_lost && volume.backups.last_good.is_some() { ", or `ctl backup restore` now" } else { "" };
     Some(format!(
-        "has a standby copy on {host}; run `ctl volume {command}`{when}, or apply the file without `standby` to give that copy up too"
+        "has a standby copy on {host}; run `ctl volume {command}`{when}{restore}, or apply the file without `standby` to give that copy up too"
     ))
 }
 

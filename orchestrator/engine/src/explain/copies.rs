@@ -47,7 +47,7 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
     let due = backup::due(state, volume, policy, wall);
     let is_due = due.is_some_and(|due| due <= wall) && !volume.is_new;
     let problem = (backup::check(state, &volume.key.project, &policy.target, volume.key.node).err())
-        .or_else(|| group.check_readable(state).err().filter(|_| is_due))
+        .or_else(|| group.check_readable(state).and(backup::check_complete(state, &group)).err().filter(|_| is_due))
         .or_else(|| backup_problem(&volume.backups, due, wall));
     Some(CopyStatus { place, last_good: volume.backups.last_good.clone(), problem, is_recent: false })
 }
@@ -107,8 +107,14 @@ pub(super) fn ways_off(state: &State, node: NodeId) -> String {
 pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<String> {
     let title = Some(volume.key.title()).filter(|_| volume.is_live() && state.is_volume_lost(volume))?;
     let taken = |log: &CopyLog| log.last_good.as_ref().map(|copy| ago(copy.taken_at, wall));
-    let restore = taken(&volume.backups)
-        .map(|when| format!("`ctl backup restore {title}` continues from the backup that was taken {when}"));
+    // A restored State does not know the backups that were made after it.
+    let newer = if state.recovery().is_some() { ", or from a newer one" } else { "" };
+    let restore = taken(&volume.backups).map(|when| {
+        format!(
+            "`ctl backup restore {}` continues from the backup that was taken {when}{newer}",
+            to_restore(state, volume)
+        )
+    });
     let Some(when) = taken(&volume.standby) else { return restore };
     let found = match promotion::of(state, volume) {
         Ok(found) => found,
@@ -129,6 +135,15 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
             format!("`ctl volume promote {title}` continues on {copy}; that is not automatic, because {why}")
         }
     })
+}
+
+/// The whole project if that brings more back, and cannot overwrite a volume that is not lost.
+fn to_restore(state: &State, volume: &Volume) -> String {
+    let project = &volume.key.project;
+    let named = || state.volumes_in(project).filter(|v| v.is_live() && !v.is_path() && v.key.slot().is_none());
+    let has_no_other_way = named().all(|v| state.is_volume_lost(v) && promotion::of(state, v).is_err());
+    let has_several = named().filter(|v| v.backups.last_good.is_some()).count() > 1;
+    if has_no_other_way && has_several { project.to_string() } else { volume.key.title() }
 }
 
 /// Completes the explanation of a service by the copies of its volumes.

@@ -292,7 +292,9 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
             "see `ctl volume list`: `ctl volume use` chooses a copy that the other node has, and `ctl volume move` \
              replaces it"
         }
-        false => "for the data on the lost node, run `ctl volume restore --to` or `ctl volume abandon`",
+        false => {
+            "for the data on the lost node, run `ctl backup restore --to`, `ctl volume restore --to` or `ctl volume abandon`"
+        }
     };
     let (here, there) = (node_names(state, here), node_names(state, there));
     Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} on {there}; {hint}")))

@@ -130,10 +130,7 @@ pub(super) async fn restore(api: &Api, call: &CallContext, request: v1::RestoreB
     let detail = format!("of project {} in {}", request.project, request.target);
     api.audit_copy(call, project.as_str(), format!("backup/{:.8}", request.snapshot), detail).await?;
     api.with_progress(async move |api, progress| {
-        let mut listed = progress.cancellable(api.copier.list(&request.target)).await?.into_iter();
-        let snapshot = listed.find(|snapshot| snapshot.id == request.snapshot && snapshot.project == request.project);
-        let snapshot = snapshot
-            .ok_or_else(|| Status::not_found("the project has no such snapshot; `ctl backup list` shows them"))?;
+        let snapshot = progress.cancellable(api.copier.find(&request, &progress)).await?;
         let volumes = target_volumes(&api.present(), &project, &snapshot, &request)?;
         let names = Vec::from_iter(volumes.iter().map(|volume| format!("`{}`", volume.docker_name))).join(", ");
         let node = Box::pin(api.copier.restore(Restore { snapshot, project, volumes, to }, &progress)).await?;
