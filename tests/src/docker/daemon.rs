@@ -18,6 +18,10 @@ impl Daemon {
         command.arg(format!("exec {line} >{log} 2>&1")).current_dir(dir).stdin(Stdio::null());
         Daemon(command.spawn().expect("nsenter starts"))
     }
+
+    pub fn id(&self) -> u32 {
+        self.0.id()
+    }
 }
 
 impl Drop for Daemon {

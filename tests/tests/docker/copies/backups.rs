@@ -6,9 +6,10 @@ use tests::docker::daemon::Daemon;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 
-use super::setup::{ledger, next_copy, until_writing, whole_ledger};
+use super::interruptions;
+use super::setup::{is_long, ledger, place, primary_of, seize_standby, status, until_writing, whole_ledger};
 use crate::data::setup::until_says;
-use crate::hosts::setup::eventually;
+use crate::hosts::setup::{eventually, join, start_again, start_servers};
 
 const SECRET: &str = "a-secret-key";
 /// Names, owners, modes, links and contents of the files that the ledger leaves alone.
@@ -34,83 +35,128 @@ fn listing(host: &Host, volume: &str) -> String {
     host.ok(&format!("cd data/volumes/{volume}/_data; {LISTING}"))
 }
 
+/// Returns once the operator has been warned. `ctl backup run` still waits then, and writes to the file `said`.
+fn kill_s3_in_an_upload(host: &Host, s3: Daemon, dir: &std::path::Path) {
+    host.ok(&format!(
+        "head -c 80M /dev/urandom >data/volumes/p_b/_data/ballast
+        packs() {{ echo {}/s3/backups/data/*/*; }}; before=$(packs)
+        {{ ctl backup run p || echo exit $?; }} >said 2>&1 &
+        while [ \"$before\" = \"$(packs)\" ]; do sleep 0.01; done; kill -KILL {}; rm data/volumes/p_b/_data/ballast",
+        dir.display(),
+        s3.id()
+    ));
+    drop(s3);
+    until_says(host, "cat said", "restic cannot use the storage");
+}
+
+/// Hosts 0 to 2 are the old cluster, and 3 to 5 the restored one. Host 6 begins anew from the Compose file.
 #[test]
 fn a_new_cluster_comes_back_from_s3() {
-    let (cluster, safe) = (Cluster::wired(3, Engines::Mixed), tempfile::tempdir().expect("a temporary directory"));
-    let ([old, new, restored], at) = ([0, 1, 2].map(|at| &cluster.hosts[at]), safe.path().display());
+    let cluster = start_servers(Cluster::wired(7, Engines::Mixed));
+    let safe = tempfile::tempdir().expect("a temporary directory");
+    let ([first, restored, new], at) = ([0, 3, 6].map(|at| &cluster.hosts[at]), safe.path().display());
     cluster.switch.sh("ip link set lo up");
     let s3 = start_s3(&cluster, safe.path());
-    old.ok(&format!("printf 'AWS_ACCESS_KEY_ID=tester\nAWS_SECRET_ACCESS_KEY={SECRET}\n' >{at}/keys"));
+    first.ok(&format!("printf 'AWS_ACCESS_KEY_ID=tester\nAWS_SECRET_ACCESS_KEY={SECRET}\n' >{at}/keys"));
     let add = format!("ctl backup target add far s3:http://{SWITCH}:9000/backups --env-file {at}/keys");
     let restic = format!("env $(cat {at}/keys) restic -r s3:http://{SWITCH}:9000/backups -p {at}/password");
     let with = |schedule: &str| {
         ledger(&format!(
-            "backup: {{schedule: '{schedule}', to: far, keep: {{last: 1}}, before: 'echo dumped >/a/dump', after: rm /a/dump}}"
+            "standby: {{every: 1h}}, \
+             backup: {{schedule: '{schedule}', to: far, keep: {{last: 1}}, before: 'echo dumped >/a/dump', after: rm /a/dump}}"
         ))
     };
     let yearly = with("0 3 29 2 *");
 
-    old.init();
-    assert!(old.apply(&yearly).err.contains("there is no backup target `far`"));
-    old.ok(&format!(
+    assert!(first.apply(&yearly).err.contains("there is no backup target `far`"));
+    first.ok(&format!(
         "{add} --new-password-file {at}/password --state-schedule '0 3 29 2 *'; cp $(find w -name seal.key) {at}"
     ));
+    eventually("there is a standby copy", || status(first, "standby")["taken_at"].is_string());
+    let primary = primary_of(&cluster);
+    let old = &cluster.hosts[primary];
     old.ok(
         "ctl exec p/db sh -c 'cd /a; date >kept; ln kept kept2; ln -s /none kept3; chown 70:71 kept .; chmod 2750 .'",
     );
-    let (files, containers) = (listing(old, "p_a"), old.running_containers());
-    until_writing(old);
+    let (files, containers, written) = (listing(old, "p_a"), old.running_containers(), until_writing(old));
     old.ok("ctl backup run p");
-    let by_hand = old.ok(&format!("{restic} list snapshots -q --no-lock"));
-    old.apply(&with("*/2 * * * * *"));
-    next_copy(old, "backup");
-    assert!(!old.ok(&format!("{restic} list snapshots -q --no-lock")).contains(&by_hand), "`keep` has removed nothing");
+    let snapshots = || old.ok(&format!("{restic} list snapshots -q --no-lock"));
+    let (by_hand, last_good) = (snapshots(), status(old, "backup")["taken_at"].clone());
 
     // S3 and then the agent die while restic runs. The next backup must get past what that leaves behind.
-    let agent = old.process("agent").as_raw_nonzero();
-    eventually("restic runs", || old.sh(&format!("pgrep -P {agent} -f 'restic.* backup'")).exit == 0);
-    drop(s3);
-    old.apply(&yearly);
+    kill_s3_in_an_upload(old, s3, safe.path());
+    until_writing(old);
+    if is_long() {
+        until_says(old, "cat said", "the storage keeps failing");
+    }
     old.end("agent", Signal::KILL);
-    old.init();
+    start_again(&cluster, primary);
+    until_says(old, "cat said", "exit 1");
     until_says(old, "ctl get alerts", "p/a");
     let _s3 = start_s3(&cluster, safe.path());
+    assert_eq!((&snapshots(), &status(old, "backup")["taken_at"]), (&by_hand, &last_good));
+    old.ok(&format!("{restic} restore latest --no-lock --verify --target last"));
+    assert!(whole_ledger(old, "last") >= written);
+
+    first.apply(&with("*/2 * * * * *"));
+    eventually("there is a scheduled backup", || status(old, "backup")["taken_at"] != last_good);
+    first.apply(&yearly);
+    assert!(!snapshots().contains(&by_hand), "`keep` has removed nothing");
     let written = until_writing(old);
     old.ok("ctl backup run; ctl backup verify");
     assert_eq!(old.running_containers(), containers);
-    assert_eq!(
-        old.sh(&format!("grep -rlF -D skip -e {SECRET} -f {at}/password w")).out,
-        "",
-        "a key is stored in the clear"
-    );
+    for host in &cluster.hosts[..3] {
+        let found = host.sh(&format!("grep -rlF -D skip -e {SECRET} -f {at}/password w")).out;
+        assert_eq!(found, "", "a key is stored in the clear");
+    }
 
     old.ok("ctl exec p/db rm /a/kept; ctl backup restore p --yes");
     assert_eq!(listing(old, "p_a"), files);
     old.ok("test -e data/volumes/p_a.previous-*/_data/kept2");
-    old.engine.destroy();
+    if is_long() {
+        interruptions::a_restore_between_two_volumes(&cluster, primary);
+    }
+    let key = first.ok("find w -name seal.key");
+    cluster.hosts[..3].iter().for_each(|host| host.engine.destroy());
 
-    new.ok(&format!("{restic} restore latest --tag project=p --target plain"));
-    assert!(whole_ledger(new, "plain") >= written);
-    assert_eq!(new.ok(&format!("cd plain/p_a; grep -q dumped dump; {LISTING}")), files);
+    let from_the_compose_file = || {
+        new.ok(&format!("{restic} restore latest --tag project=p --target plain"));
+        assert!(whole_ledger(new, "plain") >= written);
+        assert_eq!(new.ok(&format!("cd plain/p_a; grep -q dumped dump; {LISTING}")), files);
+        new.init();
+        new.refuses(&format!("{add} --password-file - <<<wrong"), "password");
+        new.ok(&format!(
+            "{add} --password-file {at}/password; ctl backup restore p --yes; ctl backup restore p/a --as p/again --yes"
+        ));
+        new.ok("for name in p_a p_again; do diff -r --no-dereference plain/p_a data/volumes/$name/_data; done");
+        new.apply(&yearly);
+        assert!(until_writing(new) > written && listing(new, "p_a") == files);
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(from_the_compose_file);
+        restored.ok(&format!(
+            "{restic} dump latest --tag cluster-state cluster.backup >state; install -D -m 600 {at}/seal.key {key}"
+        ));
+        recover_with_the_state(&cluster, &yearly);
+        assert!(until_writing(restored) > written && listing(restored, "p_a") == files);
+    });
+}
 
-    // From the Compose file and the password alone.
-    new.init();
-    new.refuses(&format!("{add} --password-file - <<<wrong"), "password");
-    new.ok(&format!(
-        "{add} --password-file {at}/password; ctl backup restore p --yes; ctl backup restore p/a --as p/again --yes"
-    ));
-    new.ok("for name in p_a p_again; do diff -r --no-dereference plain/p_a data/volumes/$name/_data; done");
-    new.apply(&yearly);
-    assert!(until_writing(new) > written && listing(new, "p_a") == files);
-
-    // With the cluster's state, which needs no Compose file.
-    let key = old.ok("find w -name seal.key");
-    restored.ok(&format!(
-        "{restic} dump latest --tag cluster-state cluster.backup >state; install -D -m 600 {at}/seal.key {key}"
-    ));
-    restored.ctl(&["server", "restore", "state", "--dir", &restored.path(""), "--listen", "127.0.0.1"]).expect(4);
-    restored.ok("ctl cluster adopt --force");
-    until_says(restored, "ctl why p/db", "`ctl backup restore p/");
-    restored.ok("ctl backup restore p --yes");
-    assert!(until_writing(restored) > written && listing(restored, "p_a") == files);
+/// The steps of docs/backups.md, up to three servers and a new standby copy.
+fn recover_with_the_state(cluster: &Cluster, manifest: &str) {
+    let host = &cluster.hosts[3];
+    host.ctl(&["server", "restore", "state", "--dir", &host.path(""), "--name", "h3"]).expect(4);
+    host.ok("ctl cluster adopt --force");
+    until_says(host, "ctl why p/db", "`ctl backup restore p`");
+    // The old cluster had its image from ctl.
+    host.refuses("ctl backup restore p --yes", "`ctl apply` sends it again");
+    host.apply(manifest);
+    host.ok("for old in h0 h1 h2; do ctl node remove $old --yes; done");
+    for at in [4, 5] {
+        join(cluster, at, 3, &host.ok("ctl token create server"));
+    }
+    until_says(host, "ctl get servers", "any one may be lost");
+    eventually("three nodes are ready", || host.get("nodes").iter().map(|node| node["state"] == "ready").eq([true; 3]));
+    eventually("there is a new standby copy", || status(host, "standby")["taken_at"].is_string());
+    whole_ledger(host, &seize_standby(&cluster.hosts[place(&status(host, "standby"))]));
 }

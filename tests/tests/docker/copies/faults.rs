@@ -8,7 +8,10 @@ use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 
-use super::setup::{ledger, next_copy, number, place, primary_of, seize_standby, status, until_writing, whole_ledger};
+use super::interruptions;
+use super::setup::{
+    is_long, ledger, next_copy, number, place, primary_of, seize_standby, status, until_writing, whole_ledger,
+};
 use crate::data::setup::until_says;
 use crate::hosts::setup::{eventually, leader, start_again, three_servers, until_whole};
 
@@ -52,6 +55,9 @@ fn kill_in_a_pass(cluster: &Cluster, round: u64, primary: usize, standby: usize)
 fn the_service_runs_and_the_copy_is_whole() {
     let cluster = three_servers(Engines::Mixed);
     let first = &cluster.hosts[0];
+    if is_long() {
+        interruptions::an_apply_by_elections(&cluster);
+    }
     first.apply(&ledger("standby: {every: 1s, max_age: 1m}"));
     let primary = primary_of(&cluster);
     let (host, containers) = (&cluster.hosts[primary], cluster.hosts[primary].running_containers());
@@ -103,4 +109,8 @@ fn the_service_runs_and_the_copy_is_whole() {
     other.ok("ctl volume promote p/a --yes");
     assert!(number(&other.ok("docker exec p-db-1 cat /b/n")) >= copied);
     until_writing(other);
+    if is_long() {
+        other.ok(&format!("ctl node remove h{primary} --yes; ctl node activate h{}", 3 - primary - standby));
+        interruptions::a_service_by_deleting_a_volume(&cluster, standby);
+    }
 }

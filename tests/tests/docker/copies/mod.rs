@@ -2,5 +2,6 @@
 
 mod backups;
 mod faults;
+mod interruptions;
 mod postgres;
 mod setup;

@@ -1,4 +1,5 @@
 //! PostgreSQL under pgbench, on disk: every standby copy has equal sums, a drain moves it, and it outlives its host.
+//! SQLite in WAL mode and a file that is written through `mmap` share its volume.
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,24 @@ const IMAGE: &str = "wherry-test/postgres:15";
 const SUMS: &str = "select concat_ws(' ', 'sums', (select count(*) from pgbench_history), (select sum(abalance) from pgbench_accounts), \
     (select sum(bbalance) from pgbench_branches), (select sum(tbalance) from pgbench_tellers), \
     (select coalesce(sum(delta), 0) from pgbench_history), 'end')";
+/// Writes each number to SQLite, and then to both ends of a mapped file, which it never syncs.
+const COUNT: &str = "
+import itertools, mmap, sqlite3, time
+db = sqlite3.connect('sqlite')
+db.executescript('pragma journal_mode=wal; pragma synchronous=off; pragma wal_autocheckpoint=50; create table t(n)')
+file = open('mapped', 'w+b'); file.truncate(1 << 20); words = memoryview(mmap.mmap(file.fileno(), 0)).cast('Q')
+for n in itertools.count(1):
+    db.execute('insert into t values(?)', [n]); db.commit()
+    words[0] = n; time.sleep(0.01); words[-1] = n
+    if n == 1: open('/tmp/counting', 'w')
+";
+const CHECK_COUNT: &str = "
+import sqlite3
+db, words = sqlite3.connect('sqlite'), memoryview(open('mapped', 'rb').read()).cast('Q')
+assert db.execute('pragma integrity_check').fetchone() == ('ok',)
+rows, n = db.execute('select count(*), max(n) from t').fetchone()
+assert rows == n >= words[0] >= words[-1] >= n - 1, (rows, n, words[0], words[-1])
+";
 
 /// The limits are wide, because the short form shares the machine. The figures show what was needed.
 fn manifest(volume: &str) -> String {
@@ -69,6 +88,7 @@ fn transactions_in_standby(host: &Host) -> u64 {
     // In memory: to write it out again would stall the disk that all three servers share.
     let scratch = tempfile::tempdir_in("/dev/shm").expect("a directory");
     let data = seize_standby_into(host, &scratch.path().join("seized")) + "/p_data";
+    host.ok(&format!("cd {data}; test -s sqlite-wal; python3 -c \"{CHECK_COUNT}\""));
     transactions(&host.ok(&format!(
         "rm {data}/postmaster.pid; docker run --rm -i --network none -u postgres --entrypoint postgres \
         -v {data}:/var/lib/postgresql/data {IMAGE} --single -F postgres <<<\"{SUMS}\""
@@ -98,6 +118,8 @@ fn every_copy_is_consistent_and_takes_over() {
     let primary = primary_of(&cluster);
     let (host, containers) = (&cluster.hosts[primary], cluster.hosts[primary].running_containers());
     host.ok(&format!("docker exec p-db-1 pgbench -qis {scale}"));
+    host.ok(&format!("docker exec -d -u postgres -w /var/lib/postgresql/data p-db-1 python3 -c \"{COUNT}\""));
+    eventually("the counter runs", || exec(host, "test -e /tmp/counting").is_ok());
     start_load(host);
     let settings = format!("{{x-wherry: {{max_pause: 5s, standby: {{every: {}s, max_age: 2m}}}}}}", 3 + scale / 15);
     assert!(apply(first, &settings).contains("also stops `db`"));
@@ -114,6 +136,7 @@ fn every_copy_is_consistent_and_takes_over() {
             + &exec(host, "cat /tmp/load").expect("a log");
         assert!(load.starts_with('1') && !load.contains("error"), "a request has failed: {load}");
     }
+    host.ok("docker top p-db-1 | grep -c python3");
     assert_eq!(host.running_containers(), containers);
     assert!(!first.ok("ctl events").contains("unhealthy"));
     let (median, longest) = (figures::median(&pauses), pauses.iter().max().expect("a copy"));

@@ -14,6 +14,11 @@ const LEDGER: &str = "trap exit TERM; n=$(cat /a/n || echo 0); [ -e /a/big ] || 
     while :; do n=$((n + 1)); echo $n 1<>/a/n; dd if=/dev/urandom of=/a/big bs=64k count=1 seek=$((n % 100)) conv=notrunc 2>&-
     echo $n 1<>/b/n; sleep 0.05; done";
 
+/// Whether to run the cases that wait for a timeout or an election, as `make copies` does.
+pub fn is_long() -> bool {
+    tests::docker::amount("WHERRY_SLOW_FAULTS", 0) > 0
+}
+
 /// Project `p`, whose volumes `a` and `b` have these settings. A busy machine needs a longer pause.
 pub fn ledger(settings: &str) -> String {
     let volume = format!("{{x-wherry: {{max_pause: 5s, {settings}}}}}");
