@@ -82,13 +82,13 @@ hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; 
 jobs: ## 50 scheduled times with leaders killed, and 1 000 in each of 60 simulated clusters; needs root
 	WHERRY_TIMES=50 WHERRY_SEEDS=60 packaging/test --profile long -E 'test(/^jobs(_sim)?::/) & package(tests)'
 
-copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, and 30 kills; needs root
-	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 packaging/test --profile long --test-threads 1 \
-	  -E 'binary(docker) & test(/^copies::/)'
+copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, 30 kills, slow faults; needs root
+	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 \
+	  packaging/test --profile long --test-threads 1 -E 'binary(docker) & test(/^copies::/)'
 
 .PHONY: machines
-machines: ## two virtual servers with systemd: set-up over SSH, reboots, power cuts, an upgrade from 0.2.0; needs root
-	@tests/machines/run
+machines: ## two virtual servers with systemd: set-up over SSH, copies, reboots, power cuts, an upgrade from 0.2.0; needs root
+	@tests/machines/run $(STEPS)
 
 upgrade-check: ## does today's build take over from an earlier one without restarting a container? builds both
 	@packaging/upgrade-check

@@ -39,7 +39,10 @@ set_up() {
   has '172.28.0.0/16 containers' ctl version
   refuses '--yes runs the commands' ctl cluster add ada@host2 --from "$tarball"
   ctl cluster add ada@host2 --from "$tarball" --yes --encrypt --label 'place=rack 1, 100% "$HOME"'
-  # Nothing that the command has written may be lost.
+}
+
+# Nothing that the set-up has written may be lost.
+early_power_cut() {
   cut_power 2
   power_on 2
   until_booted 2
