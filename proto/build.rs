@@ -21,7 +21,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
-    std::fs::write(out.join("wherry_v1.bin"), descriptors.encode_to_vec())?;
+    // A server keeps this decoded from its first REST request on. Of the places in the source, it needs only the comments.
+    let mut embedded = descriptors.clone();
+    for source in embedded.file.iter_mut().filter_map(|file| file.source_code_info.as_mut()) {
+        source.location.retain(|place| place.leading_comments.is_some());
+    }
+    std::fs::write(out.join("wherry_v1.bin"), embedded.encode_to_vec())?;
     // `src/redacted.rs` says what is shown of those that carry keys.
     let unshown = [
         "wherry.v1.EnrolResponse",

@@ -109,3 +109,37 @@ impl ServerCertVerifier for AnyCertificate {
         default_provider().signature_verification_algorithms.supported_schemes()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rustls::ServerConfig;
+    use rustls::pki_types::PrivatePkcs8KeyDer;
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn with_a_ca_only_its_certificate_for_that_address_is_accepted() {
+        let [own, other, elsewhere] = ["127.0.0.1", "127.0.0.1", "127.0.0.2"]
+            .map(|ip| rcgen::generate_simple_self_signed([ip.to_owned()]).unwrap());
+        for (shown, trusted, is_accepted) in
+            [(&own, &own, true), (&other, &own, false), (&elsewhere, &elsewhere, false)]
+        {
+            let key = PrivatePkcs8KeyDer::from(shown.signing_key.serialize_der());
+            let builder =
+                ServerConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
+            let config =
+                builder.unwrap().with_no_client_auth().with_single_cert(vec![shown.cert.der().clone()], key.into());
+            let (listener, ca) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), pem(trusted.cert.der()));
+            let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let server = TlsAcceptor::from(Arc::new(config.unwrap())).accept(listener.accept().await.unwrap().0);
+            assert_eq!(tokio::join!(Box::pin(connect(client, true, Some(&ca))), server).0.is_ok(), is_accepted);
+        }
+    }
+
+    fn pem(der: &[u8]) -> String {
+        let text = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, der);
+        format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
+    }
+}

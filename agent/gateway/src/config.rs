@@ -45,7 +45,7 @@ pub struct Endpoints {
     pub lost: Vec<IpAddr>,
     /// How long a request waits while no task accepts it.
     pub wait: Duration,
-    /// A CA certificate in PEM. With it, they are spoken to only by TLS, and must show a certificate for their address.
+    /// A CA certificate in PEM. With it, they speak HTTP/2 over TLS, and must show a certificate for their address.
     pub ca: Option<Arc<str>>,
 }
 

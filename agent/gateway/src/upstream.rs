@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use hyper::client::conn::{http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ring::digest::{SHA256, digest};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -30,6 +30,10 @@ const EJECTED_FOR: Duration = Duration::from_secs(3);
 const IDLE_FOR: Duration = Duration::from_secs(10);
 /// The same for a request that cannot be sent twice. Servers close idle connections after as little as two seconds.
 const SURELY_OPEN_FOR: Duration = Duration::from_secs(1);
+/// A shared connection is given up if a ping gets no answer for this long.
+const PING_EVERY: Duration = Duration::from_secs(4);
+/// Large enough that stalled streams cannot use it up. Their own windows bound the memory.
+const SHARED_WINDOW_BYTES: u32 = 1 << 30;
 /// For each task and worker.
 const IDLE_MAX: usize = 256;
 
@@ -50,6 +54,8 @@ pub struct Backend {
     /// The value of a sticky cookie; the same on all nodes.
     pub id: String,
     ca: Option<Arc<str>>,
+    /// With `ca`, all requests share one connection: a server accepts only a few from a client without a certificate.
+    shared: tokio::sync::Mutex<Option<http2::SendRequest<RequestBody>>>,
     is_removed: AtomicBool,
     pool: PerWorker<Pool>,
 }
@@ -90,7 +96,7 @@ pub enum HttpSender {
 }
 
 /// A connection that one request has to itself, also with HTTP/2: a stalled stream cannot hold up another client's.
-/// Returns to the pool when it is dropped.
+/// Only those to servers are shared. Returns to the pool when it is dropped.
 #[derive(Debug)]
 pub struct Lease {
     pub backend: Arc<Backend>,
@@ -166,7 +172,7 @@ impl Backend {
     fn new(upstream: &str, address: SocketAddr, ca: Option<Arc<str>>) -> Backend {
         let id =
             BASE64_URL_SAFE_NO_PAD.encode(&digest(&SHA256, format!("{upstream} {address}").as_bytes()).as_ref()[..12]);
-        Backend { address, id, ca, is_removed: AtomicBool::new(false), pool: PerWorker::default() }
+        Backend { address, id, ca, shared: None.into(), is_removed: AtomicBool::new(false), pool: PerWorker::default() }
     }
 
     fn failed_at(&self) -> Option<Instant> {
@@ -198,27 +204,51 @@ impl Backend {
     }
 
     pub async fn new_connection(&self, protocol: Protocol) -> Option<Sender> {
+        if self.ca.is_some() {
+            return Some(Sender { http: HttpSender::Http2(Box::pin(self.shared_connection()).await?), tls: true });
+        }
         let (stream, Protocol { http2, tls, .. }) = (self.connect().await.ok()?, protocol);
-        if self.ca.is_some() && !tls {
-            return None;
-        } else if protocol.is_direct() {
+        if protocol.is_direct() {
             return Some(Sender { http: HttpSender::Direct(Box::new(DirectConnection::new(stream))), tls });
         } else if !tls {
             return Some(Sender { http: handshake(stream, http2).await?, tls });
         }
-        let secured =
-            tokio::time::timeout(TLS_WITHIN, Box::pin(backend_tls::connect(stream, http2, self.ca.as_deref()))).await;
-        let stream = secured.unwrap_or_else(|late| Err(late.into())).inspect_err(|_| self.eject()).ok()?;
-        Some(Sender { http: handshake(Box::new(stream), http2).await?, tls })
+        Some(Sender { http: handshake(self.secure(stream, http2).await?, http2).await?, tls })
     }
+
+    async fn shared_connection(&self) -> Option<http2::SendRequest<RequestBody>> {
+        let (begun, mut shared) = (Instant::now(), self.shared.lock().await);
+        shared.take_if(|sender| sender.is_closed());
+        // Requests that have waited for a failed attempt do not each repeat it.
+        if shared.is_none() && self.failed_at().is_none_or(|at| at < begun) {
+            let stream = TokioIo::new(self.secure(self.connect().await.ok()?, true).await?);
+            let mut builder = http2_builder();
+            builder.timer(TokioTimer::new()).keep_alive_interval(PING_EVERY).keep_alive_timeout(PING_EVERY);
+            builder.keep_alive_while_idle(true).initial_connection_window_size(SHARED_WINDOW_BYTES);
+            let (sender, connection) = builder.handshake(stream).await.ok()?;
+            tokio::spawn(connection);
+            *shared = Some(sender);
+        }
+        shared.clone()
+    }
+
+    async fn secure(&self, stream: TcpStream, http2: bool) -> Option<Box<backend_tls::BackendTls>> {
+        let connecting = Box::pin(backend_tls::connect(stream, http2, self.ca.as_deref()));
+        let secured = tokio::time::timeout(TLS_WITHIN, connecting).await;
+        secured.unwrap_or_else(|late| Err(late.into())).inspect_err(|_| self.eject()).ok().map(Box::new)
+    }
+}
+
+fn http2_builder() -> http2::Builder<TokioExecutor> {
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder.initial_stream_window_size(2 * BUFFER_BYTES as u32).max_send_buf_size(BUFFER_BYTES);
+    builder
 }
 
 async fn handshake(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, http2: bool) -> Option<HttpSender> {
     let stream = TokioIo::new(stream);
     if http2 {
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder.initial_stream_window_size(2 * BUFFER_BYTES as u32).max_send_buf_size(BUFFER_BYTES);
-        let (sender, connection) = builder.handshake(stream).await.ok()?;
+        let (sender, connection) = http2_builder().handshake(stream).await.ok()?;
         tokio::spawn(connection);
         return Some(HttpSender::Http2(sender));
     }
