@@ -36,6 +36,8 @@ struct Move {
     original: DirectoryId,
     /// The original, or its duplicate on the volumes' file system.
     new: DirectoryId,
+    /// The volume's directory before the install; `None` if there was no such volume.
+    old: Option<DirectoryId>,
     previous: String,
 }
 
@@ -55,18 +57,35 @@ pub async fn install(
     step: &InstallStep,
 ) -> Result<Vec<String>> {
     check_names(&step.volumes)?;
+    marks.check_covered(&step.volumes).map_err(problem)?;
+    let is_marked = || marks.list().map(|all| all.iter().any(|mark| mark.mirror == mirror.name()));
+    match attempt(volumes, marks, node, mirror, step).await {
+        Err(error) if is_marked()? => Err(problem(format!("{error}; {PARTLY_INSTALLED}"))),
+        outcome => outcome,
+    }
+}
+
+async fn attempt(
+    volumes: &dyn Volumes,
+    marks: &UnfinishedInstalls,
+    node: NodeId,
+    mirror: &Mirror,
+    step: &InstallStep,
+) -> Result<Vec<String>> {
     let (WholeCopy { dir, generation }, moves) = match load(mirror.install_journal()).await? {
         Some(Journal { dir, generation, moves }) => (WholeCopy { dir, generation }.at_least(step.generation)?, moves),
         None => (mirror.whole_copy(step.generation).await?, BTreeMap::new()),
     };
     let mut install = Install { volumes, node, mirror, journal: Journal { dir, generation, moves } };
     let (mut planned, mut previous) = (Vec::new(), Vec::new());
+    let mark = Mark::new(mirror.name(), generation, &step.volumes);
+    let has_begun = marks.list()?.contains(&mark);
     for target in &step.volumes {
-        planned.push((target, install.plan(target).await?));
+        planned.push((target, install.plan(target, has_begun).await?));
     }
     save(mirror.install_journal(), &install.journal).await?;
     let change_marks = |change: fn(&UnfinishedInstalls, &Mark) -> std::io::Result<()>| {
-        let (marks, mark) = (marks.clone(), Mark::new(mirror.name(), generation, &step.volumes));
+        let (marks, mark) = (marks.clone(), mark.clone());
         blocking(move || change(&marks, &mark))
     };
     change_marks(UnfinishedInstalls::add).await?;
@@ -113,17 +132,20 @@ fn check_names(targets: &[TargetVolume]) -> Result<()> {
 
 impl Install<'_> {
     /// Checks that the move can be made, and changes nothing on disk.
-    async fn plan(&mut self, target: &TargetVolume) -> Result<Move> {
+    async fn plan(&mut self, target: &TargetVolume, has_begun: bool) -> Result<Move> {
         let TargetVolume { from, docker_name: name, labels } = target;
+        let present = self.volumes.find(name).await?;
+        let old = present.as_deref().and_then(DirectoryId::of);
         let planned = match self.journal.moves.get(from) {
-            Some(planned) => planned.clone(),
+            Some(planned) if has_begun => planned.clone(),
+            Some(planned) => Move { old, ..planned.clone() },
             None => {
                 let original = DirectoryId::of(&self.journal.dir.join(from))
                     .ok_or_else(|| problem(format!("this node's copy lacks volume `{from}`; make a new copy")))?;
-                Move { original, new: original, previous: self.unused_previous_name(name).await? }
+                Move { original, new: original, old, previous: self.unused_previous_name(name).await? }
             }
         };
-        if self.volumes.find(name).await?.is_some_and(|dir| DirectoryId::of(&dir) != Some(planned.new)) {
+        if present.is_some() && old != Some(planned.new) {
             self.volumes.open_idle(name, labels).await?;
         }
         self.journal.moves.insert(from.clone(), planned.clone());
@@ -167,19 +189,32 @@ impl Install<'_> {
     /// The volumes of one service must not be from different moments.
     async fn undo_all(&self, targets: &[TargetVolume], cause: &CopyError) -> Result<()> {
         for target in targets {
-            self.undo(target).await.map_err(|error| problem(format!("{cause}; {PARTLY_INSTALLED}: {error}")))?;
+            self.undo(target).await.map_err(|error| problem(format!("{cause}; undoing that has failed: {error}")))?;
         }
         Ok(())
     }
 
     async fn undo(&self, TargetVolume { from, docker_name: name, labels }: &TargetVolume) -> Result<()> {
         let (planned, source) = (&self.journal.moves[from], self.journal.dir.join(from));
-        if self.volumes.find(name).await?.is_none_or(|dir| DirectoryId::of(&dir) != Some(planned.new)) {
+        let changed = || problem(format!("volume `{name}` or its previous content has changed meanwhile"));
+        let present = self.volumes.find(name).await?.and_then(|dir| DirectoryId::of(&dir));
+        if present == planned.old {
             return Ok(());
         }
+        let is_new = present.ok_or_else(changed)? == planned.new;
         let dir = self.volumes.open_idle(name, labels).await?;
+        if planned.old.is_none() {
+            if is_new && planned.new == planned.original {
+                swap::exchange(&dir, &source)?;
+            } else if !is_new && std::fs::read_dir(&dir)?.next().is_some() {
+                return Err(changed());
+            }
+            // An empty volume with our labels would pass for the one that was lost.
+            return self.volumes.remove(name).await;
+        }
         let kept = self.volumes.find(&planned.previous).await?;
-        swap::exchange(&dir, kept.as_ref().unwrap_or(&source))?;
+        let old = Some(kept.as_ref().unwrap_or(&source)).filter(|old| is_new && DirectoryId::of(old) == planned.old);
+        swap::exchange(&dir, old.ok_or_else(changed)?)?;
         // A repeat finds the new content in either place.
         kept.iter().for_each(|kept| drop(swap::exchange(kept, &source)));
         swap::sync(dir).await

@@ -23,6 +23,7 @@ pub trait Volumes: Send + Sync {
     async fn find(&self, name: &str) -> Result<Option<PathBuf>>;
     /// Creates a missing one. Fails if a container runs with it.
     async fn open_idle(&self, name: &str, labels: &Labels) -> Result<PathBuf>;
+    async fn remove(&self, name: &str) -> Result<()>;
     fn remove_soon(&self, name: String);
 }
 
@@ -36,6 +37,11 @@ impl Volumes for Arc<dyn ContainerRuntime> {
     async fn open_idle(&self, name: &str, labels: &Labels) -> Result<PathBuf> {
         let access = self.access().ok_or_else(|| problem("this node's volumes are simulated"))?;
         Ok(access.volume_dir(name, Some(labels)).await?)
+    }
+
+    async fn remove(&self, name: &str) -> Result<()> {
+        self.remove_volume(name).await?;
+        self.find(name).await?.map_or(Ok(()), |_| Err(problem(format!("volume `{name}` cannot be removed"))))
     }
 
     fn remove_soon(&self, name: String) {

@@ -50,10 +50,18 @@ impl UnfinishedInstalls {
         let Some(mark) = found else { return Ok(()) };
         let names = Vec::from_iter(mark.volumes.keys().map(|name| format!("`{name}`"))).join(", ");
         Err(format!(
-            "the replacement of {names} is not finished; if that lasts, repeat the restore, or accept a mix of old and \
-             new data by deleting {} on the node",
+            "the replacement of {names} is not finished; if that lasts, restore all of them by one `ctl backup restore`, \
+             or accept a mix of old and new data by deleting {} on the node",
             self.file(mark).display()
         ))
+    }
+
+    /// Refuses to replace only some volumes of a mark: finishing that mark later would overwrite them.
+    pub(super) fn check_covered(&self, targets: &[TargetVolume]) -> Result<(), String> {
+        let is_target = |name: &String| targets.iter().any(|target| target.docker_name == *name);
+        let marks = self.list().map_err(|error| error.to_string())?;
+        let touched = marks.iter().filter(|mark| mark.volumes.keys().any(is_target));
+        self.check(touched.flat_map(|mark| mark.volumes.keys()).filter(|name| !is_target(name)))
     }
 
     pub(super) fn list(&self) -> io::Result<Vec<Mark>> {

@@ -155,6 +155,7 @@ impl Streams {
             Some(Action::CopyVolume(copy)) if copy.live => self.read_live(copy, inputs, outputs).await?,
             Some(Action::CopyVolume(copy)) => {
                 let node = self.sets.borrow().as_ref().map(|set| set.node).ok_or(StreamError::Closed)?;
+                crate::copies::UnfinishedInstalls::of(&self.data_dir).check([&copy.docker_name]).map_err(problem)?;
                 outputs.while_open(volume::copy(&self.runtime, node, &copy, inputs, outputs)).await?;
             }
             Some(Action::TakeOver(action)) => {

@@ -57,10 +57,18 @@ struct Removed<'a> {
     server: Option<&'a str>,
 }
 
-fn restore_command(volume: &v1::Volume) -> String {
+/// Volumes come back together, unless that would overwrite one on another node.
+fn restore_command(volume: &v1::Volume, snapshot: &v1::Snapshot) -> String {
     let title = crate::output::volumes::title(volume);
-    let has_backup = volume.backup.as_ref().is_some_and(|backup| backup.taken_at_unix_ms.is_some());
-    if has_backup { format!("backup restore {title}") } else { format!("volume restore {title} FILE") }
+    let has_backup = |v: &&v1::Volume| v.backup.as_ref().is_some_and(|backup| backup.taken_at_unix_ms.is_some());
+    let of_project = || snapshot.volumes.iter().filter(|v| v.project == volume.project && v.needed);
+    if !has_backup(&volume) {
+        format!("volume restore {title} FILE")
+    } else if of_project().filter(has_backup).count() > 1 && of_project().all(|v| v.node == volume.node) {
+        format!("backup restore {}", volume.project)
+    } else {
+        format!("backup restore {title}")
+    }
 }
 
 pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit, Failure> {
@@ -89,7 +97,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
             format!(
                 "{} will start without its data, unless you first run `{ctl} {} --to NODE`",
                 volume.services.join(", "),
-                restore_command(volume)
+                restore_command(volume, &snapshot)
             )
         }));
     }
@@ -141,9 +149,12 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         (None, ..) => {}
     }
     if is_lost {
-        let restores = needed.iter().map(|volume| format!("{ctl} {}", restore_command(volume)));
+        let restores = needed.iter().map(|volume| format!("{ctl} {}", restore_command(volume, &snapshot)));
         let add = format!("{ctl} cluster add USER@HOST{}", if server_gone.is_some() { " --server" } else { "" });
-        restores.chain([add]).for_each(|command| session.terminal.say(&format!("{} {command}", paint(DIM, "next:"))));
+        std::collections::BTreeSet::from_iter(restores)
+            .into_iter()
+            .chain([add])
+            .for_each(|command| session.terminal.say(&format!("{} {command}", paint(DIM, "next:"))));
     }
     let note = match is_lost {
         true => "if the host comes back, its agent stops what it still runs and says how to join again",

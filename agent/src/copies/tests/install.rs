@@ -36,6 +36,10 @@ impl Volumes for FakeVolumes {
         if content(&self.at(name)) == "in use" { Err(problem("in use")) } else { Ok(self.at(name)) }
     }
 
+    async fn remove(&self, name: &str) -> Result<()> {
+        Ok(fs::remove_dir_all(self.at(name))?)
+    }
+
     fn remove_soon(&self, name: String) {
         let _ = fs::remove_dir_all(self.at(&name));
     }
@@ -187,6 +191,42 @@ async fn a_mix_whose_copy_is_gone_is_blocked_until_another_restore() {
             volumes.install(&mirror, ["a", "b"], GENERATION + 1).await.unwrap();
             assert_eq!(volumes.contents(), ["newer", "newer"]);
             assert_eq!(volumes.blocked(), [false; 3]);
+            break;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_failed_install_leaves_no_empty_volume_in_place_of_a_lost_one() {
+    for mirrors in [MEMORY.into(), std::env::temp_dir()] {
+        for calls in 0.. {
+            let dir = tempfile::tempdir_in(&mirrors).unwrap();
+            let (mirror, volumes) = (filled(&storage_in(dir.path())).await, FakeVolumes::new(MEMORY.as_ref(), calls));
+            let is_done = volumes.install(&mirror, ["b", "a"], GENERATION).await.is_ok();
+            assert_eq!(volumes.at("b").exists(), volumes.contents() == ["new", "new"], "after {calls} calls");
+            volumes.assert_installs(&mirror).await;
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_mix_that_something_else_has_changed_stays_blocked() {
+    let dir = tempfile::tempdir_in(MEMORY).unwrap();
+    for calls in 0.. {
+        let (mirror, volumes, is_done) = install_until_killed(dir.path(), calls).await;
+        assert!(!is_done, "there was no mix");
+        if volumes.contents() == ["new", ""] {
+            volumes.calls_until_failure.store(-1, Ordering::Relaxed);
+            let partial = volumes.install(&mirror, ["a", "other"], GENERATION).await.unwrap_err().to_string();
+            assert!(partial.contains("restore all of them"), "{partial}");
+            fill(&volumes.at("other"), "foreign");
+            exchange(&volumes.at("a"), &volumes.at("other")).unwrap();
+            let said = volumes.install(&mirror, ["a", "b"], GENERATION).await.unwrap_err().to_string();
+            assert!(said.contains(proto::cause::PARTLY_INSTALLED), "{said}");
+            assert_eq!(volumes.blocked(), [true, true, false]);
             break;
         }
     }

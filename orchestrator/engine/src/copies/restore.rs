@@ -37,7 +37,8 @@ pub fn destination(
     let live = Vec::from_iter(records.filter(|volume| volume.is_live()).map(|volume| &**volume));
     // With both nodes lost, the standby copy is neither of use nor in danger: it stays with the abandoned record.
     let is_at_hand = |volume: &Volume| volume.standby.mirror().is_some_and(|mirror| state.is_node_up(mirror.node));
-    for volume in live.iter().filter(|v| state.is_volume_lost(v) && (state.is_node_up(v.key.node) || is_at_hand(v))) {
+    let lost = live.iter().filter(|volume| state.is_volume_lost(volume) && !volume.standby.is_used_up);
+    for volume in lost.filter(|volume| state.is_node_up(volume.key.node) || is_at_hand(volume)) {
         would_be_wasted(state, volume).map_or(Ok(()), |why| Err(format!("volume {} {why}", volume.key.title())))?;
     }
     let replaced = Group::of(live.iter().copied());
