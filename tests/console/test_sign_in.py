@@ -1,7 +1,9 @@
 """Links, sessions and their end, in `ctl console` and in the published console."""
 
+import subprocess
+
 import pytest
-from cluster import CONSOLE_HOST, HOSTS, until
+from cluster import CONSOLE_HOST, GATEWAY, HOSTS, until
 from playwright.sync_api import expect
 from projects import service
 from publication import ADDRESS
@@ -46,6 +48,14 @@ def test_the_published_console_accepts_only_its_own_sessions(cluster, published)
         assert Api(ADDRESS, token).call("Control/GetSnapshot").status == 401
     wrong = code[:-1] + ("1" if code.endswith("0") else "0")
     assert Api(ADDRESS).call("Console/SignIn", {"code": wrong}).status == 409
+
+
+def test_more_requests_at_once_than_servers_take_anonymous_connections(cluster, published):
+    ca = cluster.home / "gateway.pem"
+    ca.write_text(cluster.ctl("gateway root"))
+    curl = ["curl", "--silent", "--parallel", "--parallel-max", "250", "--cacert", ca, "--output", "/dev/null"]
+    curl += ["--resolve", f"{CONSOLE_HOST}:443:{GATEWAY}", "--write-out", "%{http_code} ", f"{ADDRESS}?[1-250]"]
+    assert subprocess.check_output([*curl, "--noproxy", "*"], text=True).split() == ["200"] * 250
 
 
 def test_a_project_cannot_take_the_host_of_the_console(cluster, published):

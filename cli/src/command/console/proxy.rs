@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, ORIGIN};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, ORIGIN};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use proto::gateway::CONSOLE_PATH;
 use serde_json::{Value, json};
@@ -24,12 +24,14 @@ const PASSED_ON: [&str; 2] = ["if-none-match", proto::STALE];
 
 pub struct Proxy {
     server: RestConnection,
+    /// Such as `ctl --context staging`, so that the commands on the page reach this cluster.
+    ctl: Option<HeaderValue>,
     sessions: Mutex<Sessions>,
 }
 
 impl Proxy {
-    pub fn new(server: RestConnection) -> Proxy {
-        Proxy { server, sessions: Mutex::default() }
+    pub fn new(server: RestConnection, ctl: &str) -> Proxy {
+        Proxy { server, ctl: ctl.parse().ok(), sessions: Mutex::default() }
     }
 
     pub fn sessions(&self) -> MutexGuard<'_, Sessions> {
@@ -65,7 +67,11 @@ impl Proxy {
                 self.sessions().sign_out(token);
                 ok(&json!({"changed": true}))
             }
-            (_, Some(_)) => self.pass_on("", request).await,
+            (_, Some(_)) => {
+                let mut response = self.pass_on("", request).await;
+                response.headers_mut().extend(self.ctl.clone().map(|ctl| (HeaderName::from_static("wherry-ctl"), ctl)));
+                response
+            }
         }
     }
 

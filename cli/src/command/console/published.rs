@@ -76,9 +76,15 @@ pub async fn link(session: &mut Session, args: &LinkArgs) -> Result<(), Failure>
     let valid_ms = u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX).max(1);
     let (name, role, project) = (args.name.clone(), args.role.clone(), args.project.clone().unwrap_or_default());
     let note = format!("it signs {name} in as {}, once, within {}", rights(&role, &project), age(valid_ms));
-    let link = session.client().await?.create_link(v1::CreateLinkRequest { name, role, project, valid_ms }).await?;
+    let client = session.client().await?;
+    let link = client.create_link(v1::CreateLinkRequest { name, role, project, valid_ms }).await?;
     session.terminal.line(&link.url)?;
     session.terminal.say(&paint(DIM, &note));
+    if let Some(project) = &args.project
+        && client.snapshot(project, 0).await.is_ok_and(|snapshot| snapshot.projects.is_empty())
+    {
+        session.terminal.notes([format!("there is no project {project} yet")]);
+    }
     Ok(())
 }
 

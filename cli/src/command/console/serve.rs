@@ -38,7 +38,8 @@ pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<(), Failur
         Failure::refused(format!("cannot listen on 127.0.0.1:{port}: {error}"))
             .hint("leave --port out for any free one")
     })?;
-    let (address, proxy) = (listener.local_addr()?, Arc::new(Proxy::new(RestConnection::new(client.clone()))));
+    let (address, proxy) =
+        (listener.local_addr()?, Arc::new(Proxy::new(RestConnection::new(client.clone()), &session.ctl())));
     let new_link = || proxy.sessions().new_code(now_ms()).map(|code| format!("http://{address}/#code={code}"));
     let (mut signals, mut lines, mut connections) = (EndSignals::catch()?, lines_of_input(), JoinSet::new());
     session.terminal.line(&new_link()?)?;

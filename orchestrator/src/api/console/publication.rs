@@ -59,7 +59,10 @@ impl Api {
             groups: groups(&given.groups)?,
             ca: nonempty(given.ca),
         };
-        openid::discover(&provider).await.map_err(|why| wrong_field("provider.issuer", &why, ""))?;
+        openid::discover(&provider).await.map_err(|why| {
+            let hint = if why.contains("UnknownIssuer") { "; name its CA with --issuer-ca-file" } else { "" };
+            wrong_field("provider.issuer", &format!("{why}{hint}"), "")
+        })?;
         if !given.client_secret.is_empty() {
             provider.client_secret = Some(self.seal(call, salted(&given.client_secret)?).await?);
         }

@@ -132,8 +132,11 @@ async function undo({ name, effect, target, load, send }) {
     },
   });
   try {
-    earlier.value = (await load()).slice(1);
-    chosen = earlier.value.find((_, index, all) => isSafeDefault(all.slice(index)))?.number ?? "";
+    const [newest, ...others] = await load();
+    earlier.value = others;
+    // After a rollback or a restart, the last good release is the one that runs. The person must choose then.
+    const repeatsEarlier = /rolled back|^restarted$/.test(newest?.what ?? "");
+    if (!repeatsEarlier) chosen = others.find((_, index) => isSafeDefault(others.slice(index)))?.number ?? "";
   } catch (error) {
     earlier.error = messageOf(error);
   }

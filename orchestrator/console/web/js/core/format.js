@@ -50,8 +50,11 @@ export function shellLine(words) {
   return quoted.join(" ");
 }
 
+/** How to call ctl for this cluster. `ctl console` adds the `--context` that it was started with. */
+export const invocation = { ctl: "ctl" };
+
 /** @param {string[]} words */
-export const ctl = (...words) => shellLine(["ctl", ...words]);
+export const ctl = (...words) => `${invocation.ctl} ${shellLine(words)}`;
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
 const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0a-\x1f\x7f\u202a-\u202e]/g;

@@ -1,6 +1,7 @@
 // Makes calls of the public REST API, and reads its streams.
 
 import { sleep } from "../core/waiting.js";
+import { invocation } from "../core/format.js";
 import { forgetToken, token } from "./token.js";
 
 const ANSWER_WITHIN_MS = 30_000;
@@ -62,6 +63,7 @@ async function post(name, request, { signal, withinMs = ANSWER_WITHIN_MS, stale 
     .then((first) => (first.status === 401 && bearer ? sleep(CATCH_UP_MS).then(send) : first))
     .catch(noAnswer)
     .finally(() => clearTimeout(timer));
+  invocation.ctl = response.headers.get("wherry-ctl") ?? invocation.ctl;
   if (response.ok) return { response, bearer, cancel: () => late.abort() };
   // An answer that is not JSON comes from a proxy.
   const refused = await response.json().catch(() => ({}));
