@@ -2,7 +2,8 @@
 
 use proto_model::gateway::CONSOLE_PATH;
 use proto_model::route::{Middleware, RateLimit, RewritePath, Route};
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use crate::state::State;
 
@@ -15,9 +16,13 @@ const BODY_MAX_BYTES: u64 = 512 << 10;
 
 /// The port and addresses of the servers' API. A route has one port, so it is the one that most servers have.
 pub fn servers(state: &State) -> Option<(u16, Vec<IpAddr>)> {
-    let all: Vec<SocketAddr> = state.servers().filter_map(|server| server.info.operators.parse().ok()).collect();
-    let on = |port| (port, Vec::from_iter(all.iter().filter(|address| address.port() == port).map(SocketAddr::ip)));
-    all.iter().map(|address| on(address.port())).max_by_key(|(_, addresses)| addresses.len())
+    let mut by_port = BTreeMap::<u16, Vec<IpAddr>>::new();
+    for (host, port) in state.servers().filter_map(|server| server.info.operators.rsplit_once(':')) {
+        if let (Ok(address), Ok(port)) = (host.trim_matches(['[', ']']).parse(), port.parse()) {
+            by_port.entry(port).or_default().push(address);
+        }
+    }
+    by_port.into_iter().max_by_key(|(_, addresses)| addresses.len())
 }
 
 /// Such as `https://console.example.com/`, if it is published.

@@ -1,7 +1,7 @@
 // Makes calls of the public REST API, and reads its streams.
 
-import { sleep } from "../core/waiting.js";
 import { invocation } from "../core/format.js";
+import { sleep } from "../core/waiting.js";
 import { forgetToken, token } from "./token.js";
 
 const ANSWER_WITHIN_MS = 30_000;
