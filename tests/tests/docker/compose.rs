@@ -102,7 +102,8 @@ fn an_unhealthy_container_leaves_the_names_and_is_restarted() {
     let named = || lookup(resolver, "web.sick.svc.cluster.local").addresses.into_iter().collect::<BTreeSet<_>>();
     let address: IpAddr =
         dev.get("tasks")["sick/web.1"]["addresses"][0].as_str().and_then(|a| a.parse().ok()).expect("an address");
-    assert!(named().len() == 2 && named().contains(&address), "both are named: {:?}", named());
+    // The server and the data plane learn of readiness independently.
+    until_true("both are named", || named().len() == 2 && named().contains(&address));
 
     let (container, mut events, begun) = (dev.container("sick/web.1"), Events::of(&dev.cluster), wall_ns());
     docker(&["exec", &container, "/bin/touch", "/sick"]);

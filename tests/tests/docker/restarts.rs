@@ -60,7 +60,7 @@ fn killed_tasks_run_again_and_are_not_named_while_dead() {
     let mut events = Events::of(&dev.cluster);
     let resolver = dev.resolver();
     let named = |count: u32| lookup(resolver, NAME).addresses.len() == count as usize;
-    assert!(named(REPLICAS), "all are ready: {:?}", lookup(resolver, NAME));
+    until_true("all are named", || named(REPLICAS));
 
     let probe = Probe::on(resolver, NAME, QUESTIONS_PER_SECOND);
     let limit = Limit::new(format!("{}-limit", dev.name));
