@@ -49,6 +49,12 @@ pub(super) async fn with(
     }
     client.adopt(args.force).await?;
     session.terminal.say("adopted; the cluster takes changes again");
+    if args.force && !adoption.missing.is_empty() {
+        session.terminal.say(&format!(
+            "next: restore the volumes of {} with `{ctl} backup restore PROJECT` or `{ctl} volume restore`; then run `{ctl} node remove` for each node",
+            adoption.missing.join(", ")
+        ));
+    }
     let differing = adoption.services.iter().filter(|service| !service.difference.is_empty());
     let projects: BTreeSet<&str> =
         differing.flat_map(|service| &service.service).map(|key| key.project.as_str()).collect();

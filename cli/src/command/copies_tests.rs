@@ -142,3 +142,8 @@ async fn a_restore_does_not_guess() {
     check(&mut world, "backup restore blog --snapshot a2", 0, &[]).await;
     assert_eq!(restored(&world), ["a2 db,files"]);
 }
+
+#[tokio::test]
+async fn the_removal_of_a_node_names_its_standby_copies() {
+    check(&mut world(), "node remove beta", 0, &["beta has the standby copy of shop/data"]).await;
+}

@@ -57,18 +57,19 @@ struct Removed<'a> {
     server: Option<&'a str>,
 }
 
-/// Volumes come back together, unless that would overwrite one on another node.
-fn restore_command(volume: &v1::Volume, snapshot: &v1::Snapshot) -> String {
-    let title = crate::output::volumes::title(volume);
-    let has_backup = |v: &&v1::Volume| v.backup.as_ref().is_some_and(|backup| backup.taken_at_unix_ms.is_some());
-    let of_project = || snapshot.volumes.iter().filter(|v| v.project == volume.project && v.needed);
-    if !has_backup(&volume) {
-        format!("volume restore {title} FILE")
-    } else if of_project().filter(has_backup).count() > 1 && of_project().all(|v| v.node == volume.node) {
-        format!("backup restore {}", volume.project)
-    } else {
-        format!("backup restore {title}")
-    }
+fn restore_command(volume: &v1::Volume) -> String {
+    format!("volume restore {} FILE", crate::output::volumes::title(volume))
+}
+
+/// The server refuses to remove the node of such a volume, and says what to do.
+fn has_backup(volume: &v1::Volume) -> bool {
+    volume.backup.as_ref().is_some_and(|backup| backup.taken_at_unix_ms.is_some())
+}
+
+fn dropped_standby_copies(snapshot: &v1::Snapshot, host: &str) -> Vec<String> {
+    let is_there = |volume: &&v1::Volume| volume.standby.as_ref().is_some_and(|copy| copy.place == host);
+    let titles = snapshot.volumes.iter().filter(is_there).map(crate::output::volumes::title);
+    titles.map(|title| format!("{host} has the standby copy of {title}; a new one needs another node")).collect()
 }
 
 pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit, Failure> {
@@ -93,14 +94,15 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let (ctl, host) = (session.ctl(), &info.hostname);
     let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
     if is_lost && !args.yes && session.terminal.can_ask {
-        session.terminal.notes(needed.iter().map(|volume| {
+        session.terminal.notes(needed.iter().filter(|volume| !has_backup(volume)).map(|volume| {
             format!(
                 "{} will start without its data, unless you first run `{ctl} {} --to NODE`",
                 volume.services.join(", "),
-                restore_command(volume, &snapshot)
+                restore_command(volume)
             )
         }));
     }
+    session.terminal.notes(dropped_standby_copies(&snapshot, host));
     if !args.yes && !confirm(session, &question, "nothing was removed")? {
         return Ok(Exit::Refused);
     }
@@ -149,7 +151,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         (None, ..) => {}
     }
     if is_lost {
-        let restores = needed.iter().map(|volume| format!("{ctl} {}", restore_command(volume, &snapshot)));
+        let restores = needed.iter().map(|volume| format!("{ctl} {}", restore_command(volume)));
         let add = format!("{ctl} cluster add USER@HOST{}", if server_gone.is_some() { " --server" } else { "" });
         std::collections::BTreeSet::from_iter(restores)
             .into_iter()

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::done;
+use crate::copies::{restore, standby};
 use crate::model::{Brake, Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -98,7 +99,7 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         let why = format!("a fenced task may still run on {name}; try again in {}", span(end.since_ms(state.clock)));
         return Outcome::Rejected(Rejection::WrongState(why));
     }
-    if let Some(why) = crate::copies::standby::needs_node(state, id) {
+    if let Some(why) = standby::needs_node(state, id).or_else(|| restore::needs_node(state, id)) {
         return Outcome::Rejected(Rejection::WrongState(why));
     }
     for task in tasks {
@@ -106,9 +107,13 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     }
     let lost: Vec<VolumeKey> = state.volumes.keys().filter(|key| key.node == id).cloned().collect();
     for key in &lost {
-        super::volume::forget(state, key);
-        let message = format!("it was on node {name}, which was removed");
-        state.record(key.title(), "volume-lost", message);
+        let was_abandoned = super::volume::forget(state, key).is_some_and(|volume| volume.abandoned);
+        // Servers of State 10 must record the same events.
+        let (kind, what) = match was_abandoned && state.has_inventories() {
+            true => ("volume-forgotten", "an abandoned copy"),
+            false => ("volume-lost", "it"),
+        };
+        state.record(key.title(), kind, format!("{what} was on node {name}, which was removed"));
     }
     state.inventories.remove(&id);
     state.identities.remove(&Subject::Agent(id));

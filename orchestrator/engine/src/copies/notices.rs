@@ -36,6 +36,12 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
         } else if let Some(policy) = &policy.backup {
             let problems = backup_problems(state, spec, key, &policy.target);
             notices.extend(problems.into_iter().map(|why| format!("volume `{key}` cannot be backed up yet: {why}")));
+            if starts_empty(state, spec, key, &name) && backup::target(state, &spec.name, &policy.target).is_ok() {
+                notices.push(format!(
+                    "volume `{key}` starts empty; if {} has backups of it, `ctl backup restore {}/{key}` brings its data back",
+                    policy.target, spec.name
+                ));
+            }
         }
     }
     for (key, was) in
@@ -51,6 +57,12 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
     }
     notices.extend(spec.services.iter().flat_map(|(name, service)| of_standby(state, spec, name, service)));
     notices
+}
+
+fn starts_empty(state: &State, spec: &ProjectSpec, key: &str, docker_name: &str) -> bool {
+    spec.services.values().flat_map(|service| &service.container.mounts).any(|mount| mount.volume() == Some(key))
+        && !state.records_of(docker_name).any(|volume| volume.is_live())
+        && state.found_on(docker_name).all(|(_, found)| found.is_empty)
 }
 
 /// For the database volumes that are new in this release and have no copy, so that each is mentioned once.

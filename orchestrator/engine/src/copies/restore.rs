@@ -4,6 +4,7 @@ use proto_model::id::{NodeId, ProjectName};
 
 use super::backup::check_node;
 use super::group::{Group, takes_copies};
+use super::promotion;
 use super::standby::would_be_wasted;
 use crate::model::Volume;
 use crate::state::State;
@@ -72,4 +73,32 @@ pub fn destination(
     let node = asked.or(present).or_else(best).ok_or("no node is ready")?;
     check(node)?;
     Ok(Destination { node, replaced })
+}
+
+/// What to restore: the whole project if that brings more back, and cannot overwrite a volume that is not lost.
+pub(crate) fn subject(state: &State, volume: &Volume) -> String {
+    let project = &volume.key.project;
+    let named = || state.volumes_in(project).filter(|v| v.is_live() && !v.is_path() && v.key.slot().is_none());
+    let has_no_other_way = named().all(|v| state.is_volume_lost(v) && promotion::of(state, v).is_err());
+    let has_several = named().filter(|v| v.backups.last_good.is_some()).count() > 1;
+    if has_no_other_way && has_several { project.to_string() } else { volume.key.title() }
+}
+
+/// Why removing a node would start a service on an empty volume, although a backup has its data.
+pub(crate) fn needs_node(state: &State, node: NodeId) -> Option<String> {
+    // A restored State does not know the backups that were made after it.
+    let has_backups = |volume: &Volume| {
+        volume.backups.last_good.is_some()
+            || state.recovery().is_some() && state.copy_policy(volume).is_some_and(|policy| policy.backup.is_some())
+    };
+    let volume = state.volumes().find(|volume| volume.key.node == node && volume.is_live() && has_backups(volume))?;
+    let (title, host) = (volume.key.title(), state.node_name(node));
+    let keep = match state.is_volume_lost(volume) {
+        true => format!("backup restore {}", subject(state, volume)),
+        false => format!("volume move {title}"),
+    };
+    let give_up = if state.is_node_up(node) { "remove --force" } else { "abandon" };
+    Some(format!(
+        "volume {title} is backed up, and would start empty without {host}; first run `ctl {keep} --to NODE`, or give its data up with `ctl volume {give_up} {title} --node {host}`"
+    ))
 }

@@ -5,7 +5,7 @@ use proto_model::revision::Wall;
 use proto_schedule::utc;
 
 use super::Explanation;
-use crate::copies::{Group, backup, promotion, standby};
+use crate::copies::{Group, backup, promotion, restore, standby};
 use crate::model::copies::{BackupTarget, CopyKind, CopyLog, CopyPlace, GoodCopy};
 use crate::model::{Service, Volume};
 use crate::state::State;
@@ -112,7 +112,7 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     let restore = taken(&volume.backups).map(|when| {
         format!(
             "`ctl backup restore {}` continues from the backup that was taken {when}{newer}",
-            to_restore(state, volume)
+            restore::subject(state, volume)
         )
     });
     let Some(when) = taken(&volume.standby) else { return restore };
@@ -135,15 +135,6 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
             format!("`ctl volume promote {title}` continues on {copy}; that is not automatic, because {why}")
         }
     })
-}
-
-/// The whole project if that brings more back, and cannot overwrite a volume that is not lost.
-fn to_restore(state: &State, volume: &Volume) -> String {
-    let project = &volume.key.project;
-    let named = || state.volumes_in(project).filter(|v| v.is_live() && !v.is_path() && v.key.slot().is_none());
-    let has_no_other_way = named().all(|v| state.is_volume_lost(v) && promotion::of(state, v).is_err());
-    let has_several = named().filter(|v| v.backups.last_good.is_some()).count() > 1;
-    if has_no_other_way && has_several { project.to_string() } else { volume.key.title() }
 }
 
 /// Completes the explanation of a service by the copies of its volumes.

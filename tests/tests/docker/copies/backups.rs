@@ -125,11 +125,12 @@ fn a_new_cluster_comes_back_from_s3() {
         assert_eq!(new.ok(&format!("cd plain/p_a; grep -q dumped dump; {LISTING}")), files);
         new.init();
         new.refuses(&format!("{add} --password-file - <<<wrong"), "password");
-        new.ok(&format!(
-            "{add} --password-file {at}/password; ctl backup restore p --yes; ctl backup restore p/a --as p/again --yes"
-        ));
+        new.ok(&format!("{add} --password-file {at}/password"));
+        let plan = new.submit("plan", &yearly);
+        assert!(plan.err.contains("volume `a` starts empty"), "{plan:?}");
+        new.ok("ctl backup restore p --yes; ctl backup restore p/a --as p/again --yes");
         new.ok("for name in p_a p_again; do diff -r --no-dereference plain/p_a data/volumes/$name/_data; done");
-        new.apply(&yearly);
+        assert!(!new.apply(&yearly).err.contains("starts empty"));
         assert!(until_writing(new) > written && listing(new, "p_a") == files);
     };
     std::thread::scope(|scope| {
@@ -146,7 +147,7 @@ fn a_new_cluster_comes_back_from_s3() {
 fn recover_with_the_state(cluster: &Cluster, manifest: &str) {
     let host = &cluster.hosts[3];
     host.ctl(&["server", "restore", "state", "--dir", &host.path(""), "--name", "h3"]).expect(4);
-    host.ok("ctl cluster adopt --force");
+    assert!(host.ok("ctl cluster adopt --force 2>&1").contains("backup restore PROJECT"));
     until_says(host, "ctl why p/db", "`ctl backup restore p`");
     // The old cluster had its image from ctl.
     host.refuses("ctl backup restore p --yes", "`ctl apply` sends it again");
