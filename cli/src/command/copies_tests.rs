@@ -147,3 +147,15 @@ async fn a_restore_does_not_guess() {
 async fn the_removal_of_a_node_names_its_standby_copies() {
     check(&mut world(), "node remove beta", 0, &["beta has the standby copy of shop/data"]).await;
 }
+
+#[tokio::test]
+async fn a_snapshot_from_after_an_empty_start_is_restored_only_by_its_id() {
+    let mut world = world();
+    world.copies.script().listed.backups[2].before_empty_start.insert("db".into(), "a2".into());
+    check(&mut world, "backup list", 0, &[]).await;
+    assert_eq!(world.out.text().matches("blog/db (started empty)").count(), 1);
+    check(&mut world, "backup restore blog --yes", 1, &["a2 is the last one from before", "--snapshot"]).await;
+    check(&mut world, "backup restore blog/files", 0, &[]).await;
+    check(&mut world, "backup restore blog --snapshot b3", 0, &["after blog/db started empty"]).await;
+    assert_eq!(restored(&world), ["a2 files", "b3 db"]);
+}

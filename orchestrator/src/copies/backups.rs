@@ -69,37 +69,19 @@ impl Copier {
         Ok(self.ask(node, NO_MIRROR, step).await?.created)
     }
 
-    pub(crate) async fn list(&self, name: &str) -> Result<Vec<v1::BackupSnapshot>, Status> {
-        Ok(self.snapshots(name).await?.iter().filter_map(|snapshot| snapshot_tags::read(name, snapshot)).collect())
-    }
-
-    /// The snapshot to restore, with a warning if it may be of volumes that had lost their data.
-    pub(crate) async fn find(
-        &self,
-        request: &v1::RestoreBackupRequest,
-        progress: &Progress,
-    ) -> Result<v1::BackupSnapshot, Status> {
-        let all = self.snapshots(&request.target).await?;
-        let mut listed = all.iter().filter_map(|snapshot| snapshot_tags::read(&request.target, snapshot));
+    pub(crate) async fn find(&self, request: &v1::RestoreBackupRequest) -> Result<v1::BackupSnapshot, Status> {
+        let mut listed = self.list(&request.target).await?.into_iter();
         let found = listed.find(|snapshot| snapshot.id == request.snapshot && snapshot.project == request.project);
-        let found =
-            found.ok_or_else(|| Status::not_found("the project has no such snapshot; `ctl backup list` shows them"))?;
-        if let Some(earlier) = snapshot_tags::before_creation(&all, &found.id) {
-            progress.warn(format!(
-                "snapshot {:.8} is of volumes that were created anew; if they began empty, `--snapshot {:.8}` restores the data from before",
-                found.id, earlier.id
-            ));
-        }
-        Ok(found)
+        found.ok_or_else(|| Status::not_found("the project has no such snapshot; `ctl backup list` shows them"))
     }
 
-    async fn snapshots(&self, name: &str) -> Result<Vec<v1::ResticSnapshot>, Status> {
+    pub(crate) async fn list(&self, name: &str) -> Result<Vec<v1::BackupSnapshot>, Status> {
         let target = self.target(name)?;
         // Any viewer can ask, and each answer is a process on a node.
         let _turn = self.claims.claim(&format!("list-{}", proto::digest::short_hash(&name))).await;
         let listed =
             self.ask(self.any_node(&target.location)?, NO_MIRROR, self.restic(&target, Restic::List(true))?).await?;
-        Ok(listed.snapshots)
+        Ok(snapshot_tags::read_all(name, &listed.snapshots))
     }
 
     pub(crate) async fn verify(&self, name: &str, read_data: bool, progress: &Progress) -> Result<(), Status> {

@@ -3,13 +3,13 @@
 use proto::id::ProjectName;
 use proto::syntax::is_docker_name;
 use proto::v1;
+use std::collections::BTreeMap;
 
 use crate::engine::State;
 use crate::engine::copies::Group;
 use crate::engine::model::copies::GoodCopy;
 
 const OF_STATE: &str = "cluster-state";
-const LINEAGE: &str = "lineage=";
 
 /// For the cluster's state if there is no group.
 pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Vec<String> {
@@ -18,14 +18,16 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     tags.extend(
         group.iter().flat_map(|group| group.volumes()).map(|v| format!("volume={}={}", v.key.name, v.docker_name)),
     );
-    tags.extend(group.map(|group| format!("{LINEAGE}{:.8}", group.lineage())));
+    tags.extend(group.map(|group| format!("lineage={:.8}", group.lineage())));
+    let created = group.iter().flat_map(|group| group.volumes()).filter(|volume| !volume.has_inherited_data);
+    tags.extend(created.map(|volume| format!("created={}={}", volume.key.name, volume.uid)));
     tags.extend(state.cluster().map(|id| format!("cluster={id}")));
     tags.extend([format!("bytes={}", copy.bytes), format!("taken={}", copy.taken_at.0)]);
     tags
 }
 
 /// `None` for a snapshot that Wherry has not made. Anybody with the password can write tags, so names are checked.
-pub(super) fn read(target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::BackupSnapshot> {
+fn read(target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::BackupSnapshot> {
     let values =
         |name: &'static str| snapshot.tags.iter().filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('='));
     let number = |name| values(name).next()?.parse().ok();
@@ -43,17 +45,27 @@ pub(super) fn read(target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::Ba
         volumes: volumes.map(|(key, name)| (key.to_owned(), name.to_owned())).collect(),
         bytes: number("bytes").unwrap_or_default(),
         cluster: values("cluster").find(|id| is_docker_name(id)).unwrap_or_default().to_owned(),
+        before_empty_start: BTreeMap::new(),
     })
 }
 
-/// The last snapshot of the same volumes from before they were created anew. `all` is sorted by time.
-pub(super) fn before_creation<'a>(all: &'a [v1::ResticSnapshot], id: &str) -> Option<&'a v1::ResticSnapshot> {
-    let tags =
-        |one: &'a v1::ResticSnapshot, name: &'static str| one.tags.iter().filter(move |tag| tag.starts_with(name));
-    let mut newest_first = all.iter().rev().skip_while(|one| one.id != id);
-    let chosen = newest_first.next()?;
-    let agrees = |other, name| tags(other, name).eq(tags(chosen, name));
-    newest_first.find(|other| agrees(*other, "project=") && agrees(*other, "volume=") && !agrees(*other, LINEAGE))
+/// Marks the snapshots of volumes that were created empty although they had snapshots. `all` is sorted by time.
+pub(super) fn read_all(target: &str, all: &[v1::ResticSnapshot]) -> Vec<v1::BackupSnapshot> {
+    let (mut newest, mut before_creation, mut backups) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    for snapshot in all {
+        let Some(mut backup) = read(target, snapshot) else { continue };
+        for key in backup.volumes.keys() {
+            let previous = newest.insert((backup.project.clone(), key.clone()), &snapshot.id);
+            let prefix = format!("created={key}=");
+            let Some(tag) = snapshot.tags.iter().find(|tag| tag.starts_with(&prefix)) else { continue };
+            let creation = (backup.cluster.clone(), backup.project.clone(), tag);
+            if let Some(id) = before_creation.entry(creation).or_insert(previous) {
+                backup.before_empty_start.insert(key.clone(), format!("{id:.8}"));
+            }
+        }
+        backups.push(backup);
+    }
+    backups
 }
 
 #[cfg(test)]
@@ -69,12 +81,24 @@ mod tests {
 
     #[test]
     fn the_data_from_before_an_empty_start_is_found() {
-        let all = [("1", "a", "old"), ("2", "a", "old"), ("3", "b", "other"), ("4", "a", "new"), ("5", "a", "new")];
-        let all = all.map(|(id, key, lineage)| {
-            let tags = vec![format!("volume={key}=p_{key}"), format!("{LINEAGE}{lineage}")];
-            v1::ResticSnapshot { id: id.into(), at_unix_ms: 0, tags }
+        let history = [
+            ("volume=a=p_a created=a=1", ""),
+            ("volume=a=p_a created=a=1 volume=b=p_b created=b=2", ""),
+            ("volume=a=p_a created=a=3 volume=b=p_b created=b=2", "a:1"),
+            ("volume=a=p_a created=a=3", "a:1"),
+            // It was restored.
+            ("volume=a=p_a", ""),
+            ("volume=a=p_a created=a=1 cluster=new", "a:4"),
+        ];
+        let all = history.iter().enumerate().map(|(id, (tags, _))| {
+            let tags = tags.split(' ').chain(["project=p"]).map(Into::into).collect();
+            v1::ResticSnapshot { id: id.to_string(), at_unix_ms: 0, tags }
         });
-        assert_eq!(["2", "3", "5"].map(|id| before_creation(&all, id).map(|one| &*one.id)), [None, None, Some("2")]);
+        let marks = |one: &v1::BackupSnapshot| {
+            String::from_iter(one.before_empty_start.iter().map(|(key, id)| format!("{key}:{id}")))
+        };
+        let found = Vec::from_iter(read_all("far", &Vec::from_iter(all)).iter().map(marks));
+        assert_eq!(found, history.map(|(_, marks)| marks));
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
     let item = |b: &v1::BackupSnapshot| {
         json!({
             "name": b.id, "target": b.target, "taken_at": rfc3339(b.at_unix_ms), "project": b.project,
-            "volumes": b.volumes, "bytes": b.bytes, "cluster": b.cluster,
+            "volumes": b.volumes, "bytes": b.bytes, "cluster": b.cluster, "before_empty_start": b.before_empty_start,
         })
     };
     let list = List { kind: "BackupList", revision, items: listed.backups.iter().map(item).collect() };
@@ -45,7 +45,8 @@ pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
     let mut table = Table::new(&["SNAPSHOT", "TARGET", "TIME", "AGE", "SIZE", "CLUSTER", "CONTENT"]);
     let shows_cluster = wide || backups.iter().any(|backup| backup.cluster != backups[0].cluster);
     for backup in backups {
-        let volumes = Vec::from_iter(backup.volumes.keys().map(|key| format!("{}/{key}", backup.project)));
+        let mark = |key: &str| if backup.before_empty_start.contains_key(key) { " (started empty)" } else { "" };
+        let volumes = Vec::from_iter(backup.volumes.keys().map(|key| format!("{}/{key}{}", backup.project, mark(key))));
         table.row(vec![
             if wide { backup.id.clone() } else { short_id(backup) }.into(),
             backup.target.as_str().into(),

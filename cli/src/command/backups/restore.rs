@@ -25,6 +25,12 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     let chosen = choose(args, &listed)?;
     let (project, keys) = destination(args, &chosen)?;
     session.terminal.say(table(&chosen, false).render(None).trim_end());
+    let doubts = Vec::from_iter(chosen.iter().flat_map(empty_starts));
+    if !doubts.is_empty() && args.snapshot.is_none() {
+        let failure = Failure::refused("the newest backup may not have your data; nothing was changed");
+        return Err(failure.lines(doubts).hint("choose one of them with --snapshot"));
+    }
+    doubts.iter().for_each(|doubt| warn(session, doubt));
     for warning in chosen.iter().flat_map(|one| warnings(one, &listed.backups, args.snapshot.is_none())) {
         warn(session, &warning);
     }
@@ -92,6 +98,15 @@ fn destination(args: &BackupRestoreArgs, chosen: &[BackupSnapshot]) -> Result<(S
         return Err(failure.hint(format!("name one of them, such as {project}/{}", keys[0])));
     }
     Ok((if new.project.is_empty() { project } else { &new.project }.clone(), vec![new.volume.clone()]))
+}
+
+fn empty_starts(chosen: &BackupSnapshot) -> Vec<String> {
+    let (id, project) = (short_id(chosen), &chosen.project);
+    let taken = chosen.before_empty_start.iter().filter(|(key, _)| chosen.volumes.contains_key(*key));
+    let sentence = |(key, before)| {
+        format!("snapshot {id} is from after {project}/{key} started empty; {before} is the last one from before")
+    };
+    taken.map(sentence).collect()
 }
 
 fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) -> Vec<String> {

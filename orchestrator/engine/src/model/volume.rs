@@ -100,6 +100,9 @@ pub struct Volume {
     pub standby: Box<CopyLog>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: Box<CopyLog>,
+    /// Of a volume with backups: its data was restored, or is older than this record. So it has not started empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_inherited_data: bool,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,

@@ -25,6 +25,7 @@ impl State {
             labelled: false,
             directory_id: 0,
             removal_refused: false,
+            has_inherited_data: false,
             last_slot: None,
             is_primary: false,
             standby: Box::default(),

@@ -249,6 +249,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));
     all.extend(of_isolation());
     all.extend(of_history("schedules-11", super::sample_schedules::history()));
+    all.push(snapshot("restored-volume-11", super::sample_schedules::restored()));
     all.extend(of_history("console-11", super::sample_console::history()));
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(

@@ -8,6 +8,7 @@ use orchestrator_engine::model::copies::{
 };
 use orchestrator_engine::model::job::JobStep;
 use orchestrator_engine::{Command, Leases, Outcome, Stamped, State, apply, reconcile};
+use proto::inventory::Inventory;
 use proto::revision::{Revision, Time, Wall};
 use proto::spec::{
     BackupHook, BackupPolicy, Concurrency, ContainerSpec, CopyPolicy, Cron, JobSchedule, JobSpec, Mount, MountSource,
@@ -51,6 +52,17 @@ pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
     let set = Group::of_one(state.volumes().next().expect("its task has a volume")).set();
     all.push(("use-up-standby-11", Command::ChangeCopies { change: Box::new(CopyChange::UseUpStandby { set }) }));
     (all, state)
+}
+
+/// The State after a restore of a volume that its node has reported.
+pub(super) fn restored() -> State {
+    let (commands, mut state) = history();
+    let inventory = Inventory { found: [("bank_data".to_owned(), Default::default())].into(), ..Default::default() };
+    accept(&mut state, &Command::ReportInventory { node: node().id, inventory: Box::new(inventory) });
+    let (_, switch) = commands.iter().find(|(name, _)| *name == "switch-volumes-11").expect("it has a restore");
+    accept(&mut state, switch);
+    assert!(state.volumes().all(|volume| volume.has_inherited_data));
+    state
 }
 
 fn copies(state: &State) -> [(&'static str, CopyChange); 8] {

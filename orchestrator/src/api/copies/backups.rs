@@ -130,7 +130,7 @@ pub(super) async fn restore(api: &Api, call: &CallContext, request: v1::RestoreB
     let detail = format!("of project {} in {}", request.project, request.target);
     api.audit_copy(call, project.as_str(), format!("backup/{:.8}", request.snapshot), detail).await?;
     api.with_progress(async move |api, progress| {
-        let snapshot = progress.cancellable(api.copier.find(&request, &progress)).await?;
+        let snapshot = progress.cancellable(api.copier.find(&request)).await?;
         let volumes = target_volumes(&api.present(), &project, &snapshot, &request)?;
         let names = Vec::from_iter(volumes.iter().map(|volume| format!("`{}`", volume.docker_name))).join(", ");
         let node = Box::pin(api.copier.restore(Restore { snapshot, project, volumes, to }, &progress)).await?;

@@ -141,6 +141,25 @@ fn a_new_cluster_comes_back_from_s3() {
         recover_with_the_state(&cluster, &yearly);
         assert!(until_writing(restored) > written && listing(restored, "p_a") == files);
     });
+    if is_long() {
+        new.ok("ctl backup run p");
+        interruptions::a_restore_of_a_deleted_volume(new);
+        recover_from_an_empty_start(new);
+        assert_eq!(listing(new, "p_a"), files);
+    }
+}
+
+/// Only the snapshot between the empty start and the restore is marked, and none of the restored data.
+fn recover_from_an_empty_start(host: &Host) {
+    let marks = || host.ok("ctl backup list p -o json | jq -r '.items[].before_empty_start[]'");
+    assert_eq!(marks(), "");
+    // The node's last report may be from the middle of the failed restore.
+    eventually("the volume is given up", || host.sh("ctl volume use p/a --empty --yes").exit == 0);
+    eventually("the empty volume is saved", || host.sh("ctl backup run p").exit == 0);
+    let before = marks();
+    host.refuses("ctl backup restore p --yes", &format!("p/a started empty; {before} is the last"));
+    host.ok(&format!("ctl backup restore p --snapshot {before} --yes; ctl backup run p"));
+    assert_eq!(marks(), before);
 }
 
 /// The steps of docs/backups.md, up to three servers and a new standby copy.

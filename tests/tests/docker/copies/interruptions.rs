@@ -3,6 +3,7 @@
 use rustix::process::Signal;
 use tests::docker::IMAGE;
 use tests::docker::cluster::Cluster;
+use tests::docker::host::Host;
 
 use super::setup::{next_copy, place, until_writing};
 use crate::data::setup::until_says;
@@ -71,4 +72,18 @@ pub fn a_service_by_deleting_a_volume(cluster: &Cluster, primary: usize) {
     until_says(host, "ctl why p/db", "or continue on its standby copy: `ctl volume promote p/b`");
     host.ok("ctl volume promote p/b --yes");
     until_writing(standby);
+}
+
+/// Deletes `a`, and has the restore fail at `b`, when `a` is back already. The service still waits for `a` afterwards.
+pub fn a_restore_of_a_deleted_volume(host: &Host) {
+    host.ok("ctl stop p/db; until docker ps -aq | xargs -r docker rm -f; docker volume rm p_a; do :; done");
+    host.ok("touch data/volumes/p_b/_data/stale; ctl start p/db --no-wait");
+    until_says(host, "ctl why p/db", "--empty");
+    host.refuses(
+        "b=data/volumes/p_b/_data; chattr +i $b || exit 2; trap 'chattr -i $b' EXIT; ctl backup restore p --yes",
+        "not permitted",
+    );
+    until_says(host, "ctl why p/db", "--empty");
+    host.ok("test ! -e data/volumes/p_a; test -e data/volumes/p_b/_data/stale");
+    assert_eq!(host.ok("docker ps -q"), "");
 }

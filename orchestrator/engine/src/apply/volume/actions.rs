@@ -198,12 +198,15 @@ fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), Strin
 
 fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     let (key, name) = (&chosen.key, &chosen.docker_name);
-    if state.copies(&key.project, name).iter().any(|copy| copy.backups.last_good.is_some())
+    if state.copies(&key.project, name).iter().any(|copy| copy.backups.last_good.is_some() || copy.has_inherited_data)
         && (empty || chosen.abandoned || state.is_missing(chosen))
     {
         // These are other data, whose snapshots must not push out those of the lost ones.
         let uid = state.uid();
-        update(state, key, |volume| (volume.uid, volume.backups) = (uid, Box::default()));
+        let has_data = !state.is_missing(chosen) && state.found(key.node, name).is_some_and(|found| !found.is_empty);
+        update(state, key, |volume| {
+            (volume.uid, volume.backups, volume.has_inherited_data) = (uid, Box::default(), has_data)
+        });
     }
     let others = state.copies(&key.project, name).into_iter().filter(|copy| copy.key != *key && copy.is_live());
     for other in others.map(|copy| copy.key.clone()).collect::<Vec<_>>() {

@@ -139,7 +139,11 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
                 "volume-promoted",
                 format!("the standby copy on {host}, taken {taken}, is used from now on"),
             ),
-            SwitchCause::Restore => state.record(volume.key.title(), "volume-restored", format!("on {host}")),
+            SwitchCause::Restore => {
+                let is_reported = state.found(to.node, &volume.docker_name).is_some();
+                update(state, &volume.key, |volume| volume.has_inherited_data |= is_reported);
+                state.record(volume.key.title(), "volume-restored", format!("on {host}"));
+            }
             SwitchCause::Move => {}
         }
         if volume.standby.mirror().is_some_and(|used| used.is_at(to)) {

@@ -21,7 +21,10 @@ pub(super) fn new_record(state: &State, key: VolumeKey, name: &str) -> Volume {
     let found = state.found(key.node, name);
     let (is_new, labelled) = (found.is_none(), found.is_some_and(|found| found.labelled));
     let directory_id = found.map_or(0, Found::id_with_files);
-    Volume { is_new, labelled, directory_id, ..state.new_volume(key, name.to_owned()) }
+    let volume = state.new_volume(key, name.to_owned());
+    let is_backed_up = state.copy_policy(&volume).is_some_and(|policy| policy.backup.is_some());
+    let has_inherited_data = is_backed_up && found.is_some_and(|found| !found.is_empty);
+    Volume { is_new, labelled, directory_id, has_inherited_data, ..volume }
 }
 
 pub(super) fn abandon(state: &mut State, key: &VolumeKey) {
