@@ -120,13 +120,10 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
         Ok(found) => found,
         Err(why) => return Some(Vec::from_iter([why].into_iter().chain(restore)).join("; ")),
     };
-    let doubt = if volume.standby.is_used_up && volume.locked_until.is_none() {
-        ", unless an interrupted attempt has used it up"
-    } else {
-        ""
-    };
+    let is_doubtful = volume.standby.is_used_up && volume.locked_until.is_none();
+    let doubt = if is_doubtful { ", unless an interrupted attempt has used it up" } else { "" };
     let copy = format!("the standby copy on {}, which was taken {when}{doubt}", state.node_name(found.mirror.node));
-    Some(match (promotion::automatic_at(state, &found), &volume.standby.failure) {
+    let promote = match (promotion::automatic_at(state, &found), &volume.standby.failure) {
         (Ok(_), Some(failure)) if failure.cause.starts_with(promotion::FAILED) => {
             format!("{}; the cluster keeps trying", failure.cause)
         }
@@ -134,6 +131,10 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
         (Err(why), _) => {
             format!("`ctl volume promote {title}` continues on {copy}; that is not automatic, because {why}")
         }
+    };
+    Some(match restore.filter(|_| is_doubtful) {
+        Some(restore) => format!("{promote}; if the copy is used up, {restore}"),
+        None => promote,
     })
 }
 
