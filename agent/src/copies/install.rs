@@ -4,7 +4,7 @@
 //! Before anything moves, a journal records the identity of each new directory. It travels from the mirror through the
 //! `previous` volume to its target, so a repeat finds it in one of these places and goes on from there, or fails.
 //! If one volume fails, the others get their previous content back. Until all are new or all are old again, they are
-//! marked as `unfinished`.
+//! marked as `unfinished`. If no caller hears of the failure, the mark stays and tells of it.
 
 use proto::cause::PARTLY_INSTALLED;
 use proto::id::NodeId;
@@ -41,6 +41,12 @@ struct Move {
     previous: String,
 }
 
+enum Caller {
+    Leader,
+    /// The agent resumes the install by itself.
+    Agent,
+}
+
 struct Install<'a> {
     volumes: &'a dyn Volumes,
     node: NodeId,
@@ -58,8 +64,9 @@ pub async fn install(
 ) -> Result<Vec<String>> {
     check_names(&step.volumes)?;
     marks.check_covered(&step.volumes).map_err(problem)?;
-    let is_marked = || marks.list().map(|all| all.iter().any(|mark| mark.mirror == mirror.name()));
-    match attempt(volumes, marks, node, mirror, step).await {
+    let is_marked =
+        || marks.list().map(|all| all.iter().any(|mark| mark.mirror == mirror.name() && mark.failure.is_none()));
+    match attempt(volumes, marks, node, mirror, step, Caller::Leader).await {
         Err(error) if is_marked()? => Err(problem(format!("{error}; {PARTLY_INSTALLED}"))),
         outcome => outcome,
     }
@@ -71,6 +78,7 @@ async fn attempt(
     node: NodeId,
     mirror: &Mirror,
     step: &InstallStep,
+    caller: Caller,
 ) -> Result<Vec<String>> {
     let (WholeCopy { dir, generation }, moves) = match load(mirror.install_journal()).await? {
         Some(Journal { dir, generation, moves }) => (WholeCopy { dir, generation }.at_least(step.generation)?, moves),
@@ -84,26 +92,38 @@ async fn attempt(
         planned.push((target, install.plan(target, has_begun).await?));
     }
     save(mirror.install_journal(), &install.journal).await?;
-    let change_marks = |change: fn(&UnfinishedInstalls, &Mark) -> std::io::Result<()>| {
-        let (marks, mark) = (marks.clone(), mark.clone());
-        blocking(move || change(&marks, &mark))
-    };
-    change_marks(UnfinishedInstalls::add).await?;
+    change_marks(marks, UnfinishedInstalls::add, mark.clone()).await?;
     for (target, one) in &planned {
         if let Err(cause) = install.finish(target, one).await {
             install.undo_all(&step.volumes, &cause).await?;
-            change_marks(UnfinishedInstalls::remove).await?;
+            match caller {
+                Caller::Leader => change_marks(marks, UnfinishedInstalls::remove, mark).await?,
+                Caller::Agent => {
+                    let failed = mark.failed(cause.to_string());
+                    change_marks(marks, UnfinishedInstalls::add, failed).await?;
+                }
+            }
             return Err(cause);
         }
     }
-    change_marks(UnfinishedInstalls::remove_covered_by).await?;
+    change_marks(marks, UnfinishedInstalls::remove_covered_by, mark).await?;
     for (_, one) in planned {
         previous.extend(volumes.find(&one.previous).await?.map(|_| one.previous));
     }
     Ok(previous)
 }
 
-/// Finishes an interrupted install, unless that was done meanwhile, or the mirror has another copy by now.
+async fn change_marks(
+    marks: &UnfinishedInstalls,
+    change: fn(&UnfinishedInstalls, &Mark) -> std::io::Result<()>,
+    mark: Mark,
+) -> Result<()> {
+    let marks = marks.clone();
+    blocking(move || change(&marks, &mark)).await
+}
+
+/// Finishes an interrupted install, unless that was done meanwhile, or the mirror has another copy by now. If none of
+/// its volumes exists, it only removes the mark, so that it neither brings them back nor blocks their successors.
 pub(super) async fn resume(
     volumes: &dyn Volumes,
     marks: &UnfinishedInstalls,
@@ -111,12 +131,29 @@ pub(super) async fn resume(
     mirror: &Mirror,
     mark: &Mark,
 ) -> Result<()> {
+    if !marks.list()?.contains(mark) {
+        return Ok(());
+    }
+    let step = mark.step();
+    if are_all_absent(volumes, &step.volumes).await? {
+        return change_marks(marks, UnfinishedInstalls::remove, mark.clone()).await;
+    }
     let journal: Option<Journal> = load(mirror.install_journal()).await?;
-    if journal.is_some_and(|journal| journal.generation == mark.generation) && marks.list()?.contains(mark) {
-        let previous = install(volumes, marks, node, mirror, &mark.step()).await?;
+    if journal.is_some_and(|journal| journal.generation == mark.generation) && mark.failure.is_none() {
+        marks.check_covered(&step.volumes).map_err(problem)?;
+        let previous = attempt(volumes, marks, node, mirror, &step, Caller::Agent).await?;
         tracing::info!(?previous, "an interrupted replacement of volumes is finished");
     }
     Ok(())
+}
+
+async fn are_all_absent(volumes: &dyn Volumes, targets: &[TargetVolume]) -> Result<bool> {
+    for target in targets {
+        if volumes.find(&target.docker_name).await?.is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn check_names(targets: &[TargetVolume]) -> Result<()> {

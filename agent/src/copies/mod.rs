@@ -104,7 +104,9 @@ impl Copies {
     pub async fn resume_installs(self, runtime: Arc<dyn ContainerRuntime>, node: NodeId, marks: UnfinishedInstalls) {
         loop {
             match Box::pin(self.resume_each(&runtime, node, &marks)).await {
-                Ok(()) => self.install_failed.notified().await,
+                Ok(()) if marks.list().is_ok_and(|left| left.is_empty()) => self.install_failed.notified().await,
+                // Their volumes may be removed at any time, also by Docker's commands.
+                Ok(()) => tokio::time::sleep(RESUME_AGAIN_AFTER).await,
                 Err(error) => {
                     tracing::warn!(%error, "cannot finish an interrupted replacement of volumes");
                     tokio::time::sleep(RESUME_AGAIN_AFTER).await;

@@ -24,12 +24,18 @@ pub(super) struct Mark {
     pub generation: u64,
     /// By the name in Docker: the directory in the mirror, and the labels.
     volumes: BTreeMap<String, (String, Labels)>,
+    /// Why the install was undone when the agent resumed it. No operator has heard of that, so the mark stays.
+    pub failure: Option<String>,
 }
 
 impl Mark {
     pub fn new(mirror: String, generation: u64, targets: &[TargetVolume]) -> Mark {
         let volumes = targets.iter().cloned().map(|target| (target.docker_name, (target.from, target.labels)));
-        Mark { mirror, generation, volumes: volumes.collect() }
+        Mark { mirror, generation, volumes: volumes.collect(), failure: None }
+    }
+
+    pub fn failed(self, cause: String) -> Mark {
+        Mark { failure: Some(cause), ..self }
     }
 
     pub fn step(&self) -> InstallStep {
@@ -49,9 +55,13 @@ impl UnfinishedInstalls {
         let found = names.into_iter().find_map(|name| marks.iter().find(|mark| mark.volumes.contains_key(name)));
         let Some(mark) = found else { return Ok(()) };
         let names = Vec::from_iter(mark.volumes.keys().map(|name| format!("`{name}`"))).join(", ");
+        let (state, content) = match &mark.failure {
+            Some(cause) => (format!("has failed and was undone: {cause};"), "their previous content"),
+            None => ("is not finished; if that lasts,".to_owned(), "a mix of old and new data"),
+        };
         Err(format!(
-            "the replacement of {names} is not finished; if that lasts, restore all of them by one `ctl backup restore`, \
-             or accept a mix of old and new data by deleting {} on the node",
+            "the replacement of {names} {state} restore all of them by one `ctl backup restore`, or accept {content} \
+             by deleting {} on the node",
             self.file(mark).display()
         ))
     }

@@ -214,13 +214,23 @@ impl StepRunner {
     /// Comes immediately before Docker's call, which would create what is missing without a word.
     async fn check_data(&self, context: &StepContext, volumes: &VolumesByPath) -> Result<(), StepError> {
         let checks = data::checks(&context.assignment, volumes);
-        if checks.is_empty() {
+        let mut verified = Ok(());
+        if !checks.is_empty() {
+            let names = checks.iter().map(|check| check.name.clone()).collect();
+            verified = data::verify(&checks, &self.runtime.inventory(&context.identity, &names, Scope::Asked).await?);
+        }
+        let whole = self.check_installs(&context.assignment, volumes);
+        whole.and(verified).map_err(|why| StepError::Failed(StepFailure::Refused(why)))
+    }
+
+    /// Covers all volumes, because read-only, new and shared mounts may have no `DataCheck`.
+    fn check_installs(&self, assignment: &Assignment, volumes: &VolumesByPath) -> Result<(), String> {
+        let named = assignment.volumes.iter().map(|(key, v)| v.name_in_docker(&assignment.service.project, key));
+        let names = Vec::from_iter(named.chain(volumes.values().cloned()));
+        if names.is_empty() {
             return Ok(());
         }
-        let names = checks.iter().map(|check| check.name.clone()).collect();
-        let now = self.runtime.inventory(&context.identity, &names, Scope::Asked).await?;
-        let whole = self.installs.check(&names).map_err(|why| format!("{DATA_BLOCKED}{why}"));
-        whole.and_then(|()| data::verify(&checks, &now)).map_err(|why| StepError::Failed(StepFailure::Refused(why)))
+        self.installs.check(&names).map_err(|why| format!("{DATA_BLOCKED}{why}"))
     }
 
     async fn image(&self, context: &StepContext, policy: PullPolicy) -> Result<ImageInfo, StepError> {

@@ -357,6 +357,19 @@ async fn nothing_is_pulled_for_what_the_node_does_not_allow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unfinished_install_blocks_a_mount_that_has_no_data_check() {
+    let mut node = Node::new();
+    let marks = node.dir.path().join("unfinished-installs");
+    std::fs::create_dir(&marks).unwrap();
+    std::fs::write(marks.join("m.1.json"), r#"{"mirror":"m","generation":1,"volumes":{"a":["a",{}]}}"#).unwrap();
+    let mut reader = assignment(1, "web", 1, "app");
+    reader.volumes.insert("a".into(), proto::spec::VolumeSpec { docker_name: Some("a".into()), ..Default::default() });
+    node.assign(vec![reader]);
+    node.until(1, |s| s.message.contains("the replacement of `a` is not finished")).await;
+    assert_eq!(node.calls(), "");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stuck_container_holds_up_nobody() {
     let mut node = Node::new();
     node.bench.with(|s| s.stuck = Some("c1".into()));

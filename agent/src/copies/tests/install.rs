@@ -231,3 +231,44 @@ async fn a_mix_that_something_else_has_changed_stays_blocked() {
         }
     }
 }
+
+/// `a` is new, and `b` does not exist yet.
+async fn mix(dir: &Path) -> (Mirror, FakeVolumes) {
+    let mut calls = 0;
+    loop {
+        let (mirror, volumes, is_done) = install_until_killed(dir, calls).await;
+        assert!(!is_done, "there was no mix");
+        if volumes.contents() == ["new", ""] {
+            volumes.calls_until_failure.store(-1, Ordering::Relaxed);
+            return (mirror, volumes);
+        }
+        calls += 1;
+    }
+}
+
+#[tokio::test]
+async fn a_mark_ends_with_its_volumes() {
+    let dir = tempfile::tempdir_in(MEMORY).unwrap();
+    let (mirror, volumes) = mix(dir.path()).await;
+    volumes.remove("a").await.unwrap();
+    volumes.resume(&mirror).await;
+    assert_eq!(volumes.blocked(), [false; 3]);
+    assert!(!volumes.at("a").exists() && !volumes.at("b").exists());
+}
+
+#[tokio::test]
+async fn a_resumed_install_that_fails_says_why_until_it_is_repeated() {
+    let dir = tempfile::tempdir_in(MEMORY).unwrap();
+    let (mirror, volumes) = mix(dir.path()).await;
+    let (marks, source, away) = (volumes.marks(), mirror.restored().join("b"), dir.path().join("away"));
+    fs::rename(&source, &away).unwrap();
+    let mark = marks.list().unwrap().remove(0);
+    assert_fails(crate::copies::install::resume(&volumes, &marks, NodeId(1), &mirror, &mark).await, "used up");
+    fs::rename(&away, &source).unwrap();
+    volumes.resume(&mirror).await;
+    assert_eq!(volumes.contents(), ["old", ""]);
+    let said = marks.check([&"a".to_owned()]).unwrap_err();
+    assert!(said.contains("has failed and was undone: this node's copy is used up"), "{said}");
+    volumes.assert_installs(&mirror).await;
+    assert_eq!(volumes.blocked(), [false; 3]);
+}
