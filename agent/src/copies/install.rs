@@ -247,7 +247,7 @@ impl Install<'_> {
                 return Err(changed());
             }
             // An empty volume with our labels would pass for the one that was lost.
-            return self.volumes.remove(name).await;
+            return self.volumes.remove(self.node, name).await;
         }
         let kept = self.volumes.find(&planned.previous).await?;
         let old = Some(kept.as_ref().unwrap_or(&source)).filter(|old| is_new && DirectoryId::of(old) == planned.old);

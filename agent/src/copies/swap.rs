@@ -23,7 +23,7 @@ pub trait Volumes: Send + Sync {
     async fn find(&self, name: &str) -> Result<Option<PathBuf>>;
     /// Creates a missing one. Fails if a container runs with it.
     async fn open_idle(&self, name: &str, labels: &Labels) -> Result<PathBuf>;
-    async fn remove(&self, name: &str) -> Result<()>;
+    async fn remove(&self, node: NodeId, name: &str) -> Result<()>;
     fn remove_soon(&self, name: String);
 }
 
@@ -39,8 +39,8 @@ impl Volumes for Arc<dyn ContainerRuntime> {
         Ok(access.volume_dir(name, Some(labels)).await?)
     }
 
-    async fn remove(&self, name: &str) -> Result<()> {
-        self.remove_volume(name).await?;
+    async fn remove(&self, node: NodeId, name: &str) -> Result<()> {
+        self.remove_held_volume(node, name).await?;
         self.find(name).await?.map_or(Ok(()), |_| Err(problem(format!("volume `{name}` cannot be removed"))))
     }
 

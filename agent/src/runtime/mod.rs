@@ -323,4 +323,8 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     }
     /// Removes a named volume. An absent volume is Ok; one in use is `Conflict`.
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError>;
+    /// The same for a volume that `hold_volumes` may be protecting for this node.
+    async fn remove_held_volume(&self, _: NodeId, name: &str) -> Result<(), RuntimeError> {
+        self.remove_volume(name).await
+    }
 }

@@ -36,7 +36,7 @@ impl Volumes for FakeVolumes {
         if content(&self.at(name)) == "in use" { Err(problem("in use")) } else { Ok(self.at(name)) }
     }
 
-    async fn remove(&self, name: &str) -> Result<()> {
+    async fn remove(&self, _: NodeId, name: &str) -> Result<()> {
         Ok(fs::remove_dir_all(self.at(name))?)
     }
 
@@ -250,7 +250,7 @@ async fn mix(dir: &Path) -> (Mirror, FakeVolumes) {
 async fn a_mark_ends_with_its_volumes() {
     let dir = tempfile::tempdir_in(MEMORY).unwrap();
     let (mirror, volumes) = mix(dir.path()).await;
-    volumes.remove("a").await.unwrap();
+    volumes.remove(NodeId(1), "a").await.unwrap();
     volumes.resume(&mirror).await;
     assert_eq!(volumes.blocked(), [false; 3]);
     assert!(!volumes.at("a").exists() && !volumes.at("b").exists());

@@ -6,6 +6,7 @@
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
 use bollard::query_parameters::{CreateContainerOptions, CreateImageOptions, RemoveImageOptions};
 use futures_util::TryStreamExt;
+use proto::id::NodeId;
 use proto::label;
 use std::collections::{BTreeSet, HashMap};
 
@@ -18,7 +19,15 @@ const REPOSITORY: &str = "wherry-holder";
 /// A tar archive without files.
 const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
 
+fn holder_name(node: NodeId, volume: &str) -> String {
+    format!("{REPOSITORY}-{volume}-{:.6}", node.to_string())
+}
+
 impl DockerRuntime {
+    pub(super) async fn remove_holder(&self, node: NodeId, volume: &str) -> Result<(), RuntimeError> {
+        self.remove_container(&holder_name(node, volume)).await
+    }
+
     /// Creates and removes holders, so that exactly the volumes among `names` that exist have one.
     pub(super) async fn keep_holders(&self, identity: &Identity, names: &BTreeSet<String>) -> Result<(), RuntimeError> {
         let ours = format!("{}={}", label::HOLDER, identity.node);
@@ -75,7 +84,7 @@ impl DockerRuntime {
             host_config: Some(host),
             ..ContainerCreateBody::default()
         };
-        let name = Some(format!("{REPOSITORY}-{volume}-{:.6}", identity.node.to_string()));
+        let name = Some(holder_name(identity.node, volume));
         let options = CreateContainerOptions { name, ..CreateContainerOptions::default() };
         let create = |docker: bollard::Docker| async move { docker.create_container(Some(options), body).await };
         self.call(HOLD, Object::Image(image), limit, create).await.map(drop)

@@ -380,6 +380,11 @@ impl ContainerRuntime for DockerRuntime {
     async fn clear_unfinished_copies(&self, identity: &Identity, before: Wall) -> Result<(), RuntimeError> {
         self.clear_incoming(identity, before).await
     }
+    async fn remove_held_volume(&self, node: proto::id::NodeId, name: &str) -> Result<(), RuntimeError> {
+        let _alone = self.shared.volume_changes.lock().await;
+        self.remove_holder(node, name).await?;
+        self.volume_gone(name).await
+    }
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         let _alone = self.shared.volume_changes.lock().await;
         self.volume_gone(name).await
