@@ -30,11 +30,16 @@ pub(super) fn stop(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot
                     None => format!("no node has slot {slot}"),
                 },
             };
-            let requires = vec![
+            let mut requires = vec![
                 Requires::Service(service.key.clone(), service.modified),
                 Requires::Task(task.id, task.modified),
                 Requires::Node(task.node, node.modified),
             ];
+            if node.draining {
+                // Global tasks leave last, so no other service there may have become a replicated one meanwhile.
+                let others = draft.state.tasks_on(task.node).filter_map(|other| draft.state.service(&other.service));
+                requires.extend(others.map(|other| Requires::Service(other.key.clone(), other.modified)));
+            }
             let drain_ms = if takes_over && serves(draft.state, task) { service.spec.drain_ms } else { 0 };
             draft.change(Change::StopTask { task: task.id, drain_ms }, requires, Reason::Misplaced { because });
         }
