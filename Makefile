@@ -32,7 +32,7 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network routes shipping idle"
+bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network routes awake shipping idle"
 	@packaging/bench $(PARTS)
 
 leftovers-before: ## note the state of this machine
@@ -85,6 +85,11 @@ jobs: ## 50 scheduled times with leaders killed, and 1 000 in each of 60 simulat
 copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, 30 kills, slow faults; needs root
 	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 \
 	  packaging/test --profile long --test-threads 1 -E 'binary(docker) & test(/^copies::/)'
+
+.PHONY: scaling
+scaling: ## autoscaling, sleep and canaries on three hosts with their times, and 20 000 simulated releases; needs root
+	WHERRY_RELEASES=10000 WHERRY_SEEDS=400 \
+	  packaging/test --profile long --test-threads 1 -E 'test(/^scaling(_sim)?::/) & package(tests)'
 
 .PHONY: machines
 machines: ## two virtual servers with systemd: set-up over SSH, copies, reboots, power cuts, an upgrade from 0.2.0; needs root

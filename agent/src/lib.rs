@@ -22,6 +22,7 @@ pub mod images;
 pub mod ledger;
 pub mod link;
 mod listening;
+mod load;
 pub mod log_streams;
 pub mod node;
 pub mod prober;

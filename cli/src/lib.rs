@@ -121,6 +121,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Alert(args) => Box::pin(command::alert::run(session, &args.command)).await,
         Command::Registry(args) => Box::pin(command::registry::run(session, &args.command)).await,
         Command::Secret(args) => Box::pin(command::secret::run(session, &args.command)).await,
+        Command::Quota(args) => Box::pin(command::quota::run(session, &args.command)).await,
         Command::Permission(args) => Box::pin(command::permission::run(session, &args.command)).await,
         Command::Get(args) => Box::pin(command::get::run(session, args)).await,
         Command::Ps(args) => Box::pin(command::get::ps(session, args)).await,

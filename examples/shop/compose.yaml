@@ -81,6 +81,8 @@ services:
   payment:
     image: wherry/shop:dev
     command: ["payment"]
+    # It gets another replica for each half of a core that it uses, and loses it after five quiet minutes.
+    x-wherry: {scale: {min: 1, max: 4, cpu: 0.5}}
     secrets:
       - payment_key
     healthcheck:

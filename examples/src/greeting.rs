@@ -16,6 +16,8 @@ use crate::{
 
 /// How long `frontend` waits for `backend`.
 const BACKEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long `hello` takes for `/slow`, with which a few clients keep requests in flight.
+const SLOW: Duration = Duration::from_millis(500);
 
 /// One service that greets.
 #[derive(Debug)]
@@ -40,6 +42,10 @@ impl Hello {
     pub fn answer(&self, request: &Request) -> Response {
         match (request.method.as_str(), request.path.as_str()) {
             ("GET", "/") => Response::text(200, &format!("{}, {}", self.greeting, self.replica.host)),
+            ("GET", "/slow") => {
+                std::thread::sleep(SLOW);
+                Response::text(200, &self.greeting)
+            }
             ("GET", "/api") => Response::json(200, &self.replica.answer(&self.greeting, Value::Null)),
             ("GET", "/healthz") => Response::healthy(),
             _ => Response::not_found(),

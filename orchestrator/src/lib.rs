@@ -18,6 +18,7 @@ mod jobs;
 pub mod leader;
 mod leading;
 pub mod listener;
+pub mod load;
 pub mod membership;
 mod metrics;
 mod not_leader;

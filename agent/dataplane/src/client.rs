@@ -10,8 +10,9 @@ use std::time::Duration;
 use gateway::ServiceTraffic;
 use proto::endpoint::EndpointTable;
 use proto::id::ServiceKey;
+use proto::load::LoadReport;
 use proto::v1;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -134,10 +135,29 @@ pub async fn gateway_traffic(agent_dir: &Path) -> io::Result<Vec<v1::TrafficSeri
     Ok(series.collect())
 }
 
-async fn ask(agent_dir: &Path, request: &ControlRequest) -> io::Result<String> {
-    let (dir, mut text) = (DataplaneDir::open(agent_dir)?, String::new());
+/// The data plane's load reports, as they come.
+#[derive(Debug)]
+pub struct LoadReports(Lines<BufReader<UnixStream>>);
+
+impl LoadReports {
+    pub async fn open(agent_dir: &Path) -> io::Result<LoadReports> {
+        Ok(LoadReports(BufReader::new(send(agent_dir, &ControlRequest::Load).await?).lines()))
+    }
+
+    pub async fn receive(&mut self) -> io::Result<LoadReport> {
+        Ok(serde_json::from_str(&self.0.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?)?)
+    }
+}
+
+async fn send(agent_dir: &Path, request: &ControlRequest) -> io::Result<UnixStream> {
+    let dir = DataplaneDir::open(agent_dir)?;
     let mut stream = UnixStream::connect(dir.socket()).await?;
     stream.write_all(&line(request)?).await?;
+    Ok(stream)
+}
+
+async fn ask(agent_dir: &Path, request: &ControlRequest) -> io::Result<String> {
+    let (mut stream, mut text) = (send(agent_dir, request).await?, String::new());
     timeout(METRICS_WITHIN, stream.read_to_string(&mut text)).await??;
     Ok(text)
 }

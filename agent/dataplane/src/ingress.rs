@@ -7,12 +7,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use gateway::{Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig};
+use gateway::{Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig, Split, WakeSignal};
 use proto::gateway::{CONSOLE_SERVICE, ServiceRoute};
 use proto::id::ServiceKey;
 use proto::route::LabelRoutes;
 use proto::spec::Protocol;
 
+use crate::demand::{Demand, WAKE_WITHIN};
 use crate::dns::zone::Zone;
 use crate::network::forwarder::{GIVE_UP_AFTER, READY_WITHIN, bind};
 use crate::network::plan::NetworkPlan;
@@ -27,6 +28,7 @@ const FETCHED_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Ingress {
     pub gateway: Arc<OnceLock<Gateway>>,
+    pub demand: Arc<Demand>,
     access_log: PathBuf,
     sockets: Sockets,
     /// By entrypoint.
@@ -45,8 +47,8 @@ enum Port {
 
 impl Ingress {
     pub fn new(access_log: PathBuf, sockets: Sockets) -> Ingress {
-        let (gateway, ports, config, problems) = Default::default();
-        Ingress { gateway, access_log, sockets, ports, applied: None, config, problems, incomplete_since: None }
+        let (gateway, demand, ports, config, problems) = Default::default();
+        Ingress { gateway, demand, access_log, sockets, ports, applied: None, config, problems, incomplete_since: None }
     }
 
     /// Returns what is wrong, a line for each.
@@ -91,7 +93,7 @@ impl Ingress {
         let keys: BTreeMap<String, &ServiceKey> = services.map(|key| (key.to_string(), key)).collect();
         self.problems = gateway.update(&self.config, |name| match name {
             CONSOLE_SERVICE if !table.console_ca.is_empty() => console_servers(plan),
-            _ => keys.get(name).and_then(|key| endpoints(plan, zone, key)).unwrap_or_default(),
+            _ => keys.get(name).and_then(|key| endpoints(plan, zone, key, &self.demand)).unwrap_or_default(),
         });
     }
 
@@ -193,18 +195,31 @@ fn route_config(ServiceRoute { service, route, auth_services }: &ServiceRoute) -
 }
 
 /// Requests wait as long as clients of a published port do.
-fn endpoints(plan: &NetworkPlan, zone: &Zone, key: &ServiceKey) -> Option<Endpoints> {
-    let (service, network) = (zone.service(key)?, &plan.table.services.get(key)?.network);
+fn endpoints(plan: &NetworkPlan, zone: &Zone, key: &ServiceKey, demand: &Arc<Demand>) -> Option<Endpoints> {
+    let (service, entry) = (zone.service(key)?, plan.table.services.get(key)?);
+    let (network, policy) = (&entry.network, entry.network.load.as_deref());
+    let split = policy.and_then(|policy| policy.split.as_ref()).map(|split| {
+        let new = entry.endpoints.iter().filter(|endpoint| split.new_tasks.contains(&endpoint.task));
+        Split { round: split.round, percent: split.percent, new: new.flat_map(|e| e.addresses.clone()).collect() }
+    });
+    let wake = policy.filter(|policy| policy.is_asleep).map(|_| {
+        let (demand, key) = (Arc::clone(demand), key.clone());
+        WakeSignal(Arc::new(move || demand.note(&key)))
+    });
     let wait = match (service.is_changing, network.expects_endpoint) {
+        _ if service.may_be_waking => WAKE_WITHIN,
         (false, false) => Duration::ZERO,
         (true, _) => GIVE_UP_AFTER,
         (false, true) => READY_WITHIN,
     };
     Some(Endpoints {
-        ready: service.targets().concat(),
+        ready: service.targets().into_iter().flatten().chain(&service.gateway_only).copied().collect(),
         lost: network.on_lost_nodes.iter().map(|a| (*a).into()).collect(),
         wait,
         ca: None,
+        is_metered: policy.is_some(),
+        split,
+        wake,
     })
 }
 
@@ -217,7 +232,7 @@ fn console_servers(plan: &NetworkPlan) -> Endpoints {
     let (lost, up): (Vec<IpAddr>, _) =
         table.console_servers.iter().filter_map(|address| address.parse().ok()).partition(is_lost);
     let ready = if up.is_empty() { lost.clone() } else { up };
-    Endpoints { ready, lost, wait: Duration::ZERO, ca: Some(table.console_ca.as_str().into()) }
+    Endpoints { ready, lost, ca: Some(table.console_ca.as_str().into()), ..Endpoints::default() }
 }
 
 fn port_problem(entrypoint: Entrypoint, number: u16, error: &io::Error) -> String {

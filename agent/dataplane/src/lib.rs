@@ -6,11 +6,13 @@
 //! This crate knows neither Docker nor the servers.
 
 pub mod client;
+pub mod demand;
 pub mod dns;
 pub mod fence;
 mod handover;
 mod health;
 pub mod ingress;
+mod meter;
 pub mod network;
 pub mod process;
 pub mod program;

@@ -16,20 +16,21 @@ use clap::Parser;
 use gateway::Gateway;
 use proto::endpoint::EndpointTable;
 use sd_notify::NotifyState;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::demand::Demand;
 use crate::ingress::Ingress;
 use crate::network::kernel::{self, Kernel};
 use crate::network::plan::NetworkPlan;
 use crate::network::wireguard::{Launcher, process as wireguard};
 use crate::protocol::{ControlRequest, DataplaneDir, DataplaneStatus, PROGRAM_NAME, line};
 use crate::sockets::{NamedSockets, Sockets};
-use crate::{client, handover, server};
+use crate::{client, handover, meter, server};
 
 const PLAN_FILE: &str = "plan.json";
 /// Least time between two writes of the plan.
@@ -122,6 +123,7 @@ struct Dataplane {
     status: watch::Receiver<Option<DataplaneStatus>>,
     sockets: Sockets,
     gateway: Arc<OnceLock<Gateway>>,
+    demand: Arc<Demand>,
     stop: CancellationToken,
     /// Held during a handover, so that the plan stays the one that the successor got.
     frozen: tokio::sync::Mutex<()>,
@@ -145,7 +147,7 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     let (report, mut status) = watch::channel(None);
     let kernel = Kernel::new(Launcher { dir: dir.path(), program: "/proc/self/exe".into(), called: PROGRAM_NAME });
     let ingress = Ingress::new(dir.file("access.log"), sockets.clone());
-    let gateway = Arc::clone(&ingress.gateway);
+    let (gateway, demand) = (Arc::clone(&ingress.gateway), Arc::clone(&ingress.demand));
     let serving = server::serve(plan.subscribe(), report, Some(kernel), Some(ingress), sockets.clone(), stop.clone());
     let serving = tokio::spawn(serving);
     status.wait_for(|status| status.is_some() || !has_plan).await?;
@@ -156,7 +158,8 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     dir.handle.unlock()?;
     tracing::info!(took_over = predecessor.is_some(), "the data plane serves");
 
-    let dataplane = Arc::new(Dataplane { dir, plan, status, sockets, gateway, stop, frozen: Default::default() });
+    let dataplane =
+        Arc::new(Dataplane { dir, plan, status, sockets, gateway, demand, stop, frozen: Default::default() });
     let mut connections = JoinSet::new();
     tokio::select! {
         () = dataplane.accept(control, &mut connections) => {}
@@ -214,6 +217,13 @@ impl Dataplane {
             }
             ControlRequest::Traffic => {
                 stream.write_all(&line(&self.gateway.get().map(Gateway::traffic).unwrap_or_default())?).await
+            }
+            ControlRequest::Load => {
+                let (mut from_agent, to_agent) = stream.get_mut().split();
+                tokio::select! {
+                    ended = meter::report(&self.demand, &self.gateway, to_agent) => ended,
+                    _ = from_agent.read_u8() => Ok(()),
+                }
             }
             ControlRequest::Plan(..) => Err(io::ErrorKind::InvalidData.into()),
         }

@@ -39,6 +39,8 @@ pub(crate) enum ControlRequest {
     Metrics,
     /// Is answered with the gateway's `ServiceTraffic` by service, as JSON.
     Traffic,
+    /// Is answered with a `LoadReport` on each line, until the connection closes.
+    Load,
 }
 
 /// Sent to the agent whenever it changes.
@@ -62,6 +64,8 @@ pub struct DataplaneStatus {
     pub repair: String,
     /// The ranges that tunnels lead to, and the smallest MTU among the tunnels; `None` without any.
     pub tunnelled: Option<(Ranges, u32)>,
+    /// Some service has a `LoadPolicy`, so there are reports to ask for.
+    pub has_load: bool,
 }
 
 pub(crate) fn line(message: &impl Serialize) -> io::Result<Vec<u8>> {

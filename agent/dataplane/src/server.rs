@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::dns::zone::Zone;
 use crate::health::HealthUrl;
 use crate::ingress::Ingress;
+use crate::network::dial_log::DialLog;
 use crate::network::forwarder::{Dialer, Forwarder, ReturnPath};
 use crate::network::kernel::{self, Kernel};
 use crate::network::plan::NetworkPlan;
@@ -35,8 +36,15 @@ pub async fn serve(
 ) {
     let (zone, return_path) = (watch::Sender::default(), watch::Sender::default());
     let mut resolver = Resolver::new(zone.subscribe(), sockets.clone(), stop.clone());
-    let mut forwarder =
-        Forwarder::new(zone.subscribe(), Dialer(return_path.subscribe()), sockets.clone(), stop.clone());
+    let demand = ingress.as_ref().map(|ingress| Arc::clone(&ingress.demand)).unwrap_or_default();
+    let mut dial_log = kernel.as_ref().map(|_| DialLog::default());
+    let mut forwarder = Forwarder::new(
+        zone.subscribe(),
+        Dialer(return_path.subscribe()),
+        Arc::clone(&demand),
+        sockets.clone(),
+        stop.clone(),
+    );
     let kernel = kernel.map(|kernel| Arc::new(Mutex::new(kernel)));
     let mut rules =
         Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None, overlap: None };
@@ -52,10 +60,13 @@ pub async fn serve(
             if before.is_none_or(|before| !Arc::ptr_eq(&before, &plan)) {
                 // In place: readers only borrow the zone.
                 zone.send_modify(|zone| plan.update_zone(Arc::make_mut(zone)));
+                publish(&demand.policies, zone.borrow().load_policies().clone());
             }
             // Rules before ports: a successor must not accept clients before it can pass their addresses on.
             let names = Arc::clone(&zone.borrow());
             let mut now = rules.reconcile(&plan, names).await;
+            now.has_load = !demand.policies.borrow().is_empty();
+            dial_log.iter_mut().for_each(|log| log.follow(&plan, &zone.borrow(), &demand));
             if let Err(failure) = resolver.follow(&plan) {
                 now.failure = failure;
             }
@@ -82,7 +93,7 @@ pub async fn serve(
             () = tokio::time::sleep(CHECK_EVERY) => {}
         }
     }
-    drop(health);
+    drop((health, dial_log));
     let requests = async { stop.run_until_cancelled(ingress?.close()).await };
     tokio::join!(resolver.close(), forwarder.close(), requests);
 }

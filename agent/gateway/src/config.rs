@@ -1,6 +1,6 @@
 //! What the gateway is told.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,41 @@ pub struct Endpoints {
     pub wait: Duration,
     /// A CA certificate in PEM. With it, they speak HTTP/2 over TLS, and must show a certificate for their address.
     pub ca: Option<Arc<str>>,
+    /// Its requests are measured for [`Gateway::take_load`](crate::Gateway::take_load).
+    pub is_metered: bool,
+    pub split: Option<Split>,
+    /// Set while the service sleeps.
+    pub wake: Option<WakeSignal>,
 }
+
+/// How requests are divided between two versions of a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Split {
+    /// Answers are counted anew when it changes.
+    pub round: u64,
+    pub percent: u32,
+    /// The tasks that get that share.
+    pub new: BTreeSet<IpAddr>,
+}
+
+/// Is called again and again while a request waits for a sleeping service.
+#[derive(Clone)]
+pub struct WakeSignal(pub Arc<dyn Fn() + Send + Sync>);
+
+impl std::fmt::Debug for WakeSignal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("WakeSignal")
+    }
+}
+
+/// All signals for one service do the same.
+impl PartialEq for WakeSignal {
+    fn eq(&self, _: &WakeSignal) -> bool {
+        true
+    }
+}
+
+impl Eq for WakeSignal {}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Entrypoint {

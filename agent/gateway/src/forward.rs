@@ -16,6 +16,7 @@ use crate::content::Content;
 use crate::direct::DirectError;
 use crate::error_page::ErrorPage;
 use crate::headers::{has_unknown_coding, header_value, remove_hop_by_hop};
+use crate::load::Attempt;
 use crate::request::target;
 use crate::request_body::{RequestBody, Upload};
 use crate::stall::Stall;
@@ -47,28 +48,33 @@ enum Failure {
 pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> Result<Response<Content>, ErrorPage> {
     let (upload, sticky) = (body.upload(), how.sticky.and_then(|(name, _)| cookie(head, name)));
     let can_repeat = upload.is_none() && head.method.is_idempotent();
-    let (mut search, mut sends) = (Search::default(), 0);
+    let (mut search, mut sends, _in_flight) = (Search::default(), 0, how.upstream.begin_request());
     loop {
         let backend = search.next(how.upstream, sticky).await?;
+        let mut attempt = how.upstream.begin_attempt(&backend);
         // Where one idle connection was dead, others may be.
         let mut sender = if sends == 0 { backend.idle_connection(how.protocol, can_repeat) } else { None };
         let is_new = sender.is_none();
         if is_new {
             sender = Box::pin(backend.new_connection(how.protocol)).await;
         }
-        let Some(mut sender) = sender else { continue };
+        let Some(mut sender) = sender else {
+            attempt.into_iter().for_each(Attempt::failed);
+            continue;
+        };
         sends += 1;
         let answer = {
             let sending = pin!(send_once(&mut sender, head, body));
-            watch(how, &backend, upload.as_deref(), can_repeat, sending).await
+            watch(how, &backend, upload.as_deref(), can_repeat, &mut attempt, sending).await
         };
         if let (Err(_), Some(page)) = (&answer, upload.as_ref().and_then(|upload| upload.failure.get())) {
             return Err(*page);
         } else if is_new && matches!(answer, Err(Failure::Unanswered)) {
             backend.eject();
         }
+        attempt.into_iter().for_each(|attempt| count(attempt, &answer, is_new));
         body = match answer {
-            Ok(response) => return finish(how, response, sticky, Lease { backend, sender: Some(sender) }),
+            Ok(response) => return finish(how, response, sticky, Lease { backend, sender: Some(sender), _in_flight }),
             Err(Failure::Final(page)) => return Err(page),
             Err(Failure::NotSent(body)) if sends < SENDS_MAX => body,
             Err(Failure::Unanswered) if sends < SENDS_MAX && can_repeat => RequestBody::default(),
@@ -78,9 +84,19 @@ pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> 
     }
 }
 
+/// It is not held against a task that it closed an idle connection, or that its client was slow.
+fn count<B>(attempt: Attempt<'_>, answer: &Result<Response<B>, Failure>, is_new_connection: bool) {
+    match answer {
+        Ok(response) => attempt.answered(response),
+        Err(Failure::Final(page)) if page.0.is_server_error() => attempt.failed(),
+        Err(Failure::Unanswered | Failure::NotSent(_)) if is_new_connection => attempt.failed(),
+        Err(_) => attempt.discard(),
+    }
+}
+
 /// A plain connection to some task.
 pub async fn connect(upstream: &Upstream) -> Result<TcpStream, ErrorPage> {
-    let mut search = Search::default();
+    let (mut search, _in_flight) = (Search::default(), upstream.begin_request());
     loop {
         if let Ok(stream) = search.next(upstream, None).await?.connect().await {
             return Ok(stream);
@@ -97,6 +113,7 @@ struct Search {
 
 impl Search {
     async fn next(&mut self, upstream: &Upstream, sticky: Option<&[u8]>) -> Result<Arc<Backend>, ErrorPage> {
+        let mut place = None;
         loop {
             if self.tries > 0 {
                 let ((ready, wait), waited) =
@@ -110,6 +127,9 @@ impl Search {
             self.tries += 1;
             if let Some(backend) = upstream.choose(sticky) {
                 return Ok(backend);
+            } else if upstream.is_metered() {
+                upstream.wake();
+                place = Some(place.or_else(|| upstream.held.try_acquire().ok()).ok_or(ErrorPage::NOT_READY)?);
             }
         }
     }
@@ -182,6 +202,7 @@ async fn watch<T>(
     backend: &Backend,
     upload: Option<&Upload>,
     can_repeat: bool,
+    attempt: &mut Option<Attempt<'_>>,
     mut sending: impl Future<Output = Result<T, Failure>> + Unpin,
 ) -> Result<T, Failure> {
     let mut stall = Stall::default();
@@ -189,6 +210,7 @@ async fn watch<T>(
         if let Ok(answer) = timeout(Stall::TICK, &mut sending).await {
             return answer;
         }
+        attempt.iter_mut().for_each(Attempt::still_waits);
         let quiet = stall.tick(upload.map_or(0, |upload| upload.bytes.load(Relaxed)));
         if (can_repeat || quiet >= LOST_WITHIN) && how.upstream.is_lost(backend) {
             return Err(Failure::Unanswered);

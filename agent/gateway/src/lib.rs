@@ -11,7 +11,7 @@
 //! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
 //!    `own_response`.
 //! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`.
-//! 4. Counting: `clients`, `access_log`, `metrics`.
+//! 4. Counting: `clients`, `access_log`, `metrics`, `load`.
 //! 5. Protocols: `http1_codec`, `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
 //! 6. Basics: `limits`, `memory`, `stall`, `workers`, `config`, `lock`.
 //!
@@ -40,6 +40,7 @@ mod fuzz;
 mod headers;
 mod http1_codec;
 mod limits;
+mod load;
 mod lock;
 mod memory;
 mod metrics;
@@ -60,7 +61,8 @@ mod tls;
 mod upstream;
 mod workers;
 
-pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig};
+pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig, Split, WakeSignal};
+pub use load::RequestLoad;
 pub use metrics::ServiceTraffic;
 pub use server::{Gateway, Listening};
 pub use workers::THREAD_NAME;

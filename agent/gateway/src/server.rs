@@ -18,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::clients::Traffic;
 use crate::config::{Endpoints, Entrypoint, GatewayConfig};
 use crate::connection::{self, Frontend};
+use crate::load::RequestLoad;
 use crate::memory::START_BYTES;
 use crate::metrics::ServiceTraffic;
 use crate::table::{CurrentTable, RouteTable};
@@ -98,6 +99,15 @@ impl Gateway {
     /// In Prometheus' text format.
     pub fn metrics(&self) -> String {
         exposition::text(&self.frontend.traffic, &self.frontend.table.get())
+    }
+
+    /// The load of each metered service since the last call, by `RouteConfig::service`.
+    pub fn take_load(&self) -> BTreeMap<String, RequestLoad> {
+        let mut all = BTreeMap::new();
+        for ((service, _), upstream) in self.frontend.table.get().upstreams.iter().filter(|(_, u)| u.is_metered()) {
+            upstream.load.drain_into(all.entry(service.clone()).or_default());
+        }
+        all
     }
 
     /// By `RouteConfig::service`.

@@ -12,10 +12,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ring::digest::{SHA256, digest};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 
 use crate::config::Endpoints;
 use crate::direct::DirectConnection;
 use crate::limits::BUFFER_BYTES;
+use crate::load::{Attempt, InFlight, LoadCounters};
 use crate::lock::locked;
 use crate::metrics::RequestMetrics;
 use crate::request_body::RequestBody;
@@ -36,6 +38,11 @@ const PING_EVERY: Duration = Duration::from_secs(4);
 const SHARED_WINDOW_BYTES: u32 = 1 << 30;
 /// For each task and worker.
 const IDLE_MAX: usize = 256;
+/// Requests that wait at once for a metered service without a ready task.
+const HELD_MAX: usize = 2_048;
+/// 2^32 divided by the golden ratio. Its multiples give each version its share even of a few requests, and unlike
+/// "every tenth" they fall in step with no client's pattern.
+const GOLDEN_STEP: u32 = 0x9E37_79B9;
 
 #[derive(Debug)]
 pub struct Upstream {
@@ -43,8 +50,21 @@ pub struct Upstream {
     pub requests: RequestMetrics,
     port: u16,
     endpoints: Mutex<(Endpoints, Vec<Arc<Backend>>)>,
-    /// Each worker's copy of the backends, and its place among them.
-    turns: PerWorker<(Vec<Arc<Backend>>, usize)>,
+    turns: PerWorker<Turns>,
+    pub load: Arc<LoadCounters>,
+    /// The places for requests that wait for a first task.
+    pub held: Semaphore,
+    is_metered: AtomicBool,
+    is_split: AtomicBool,
+}
+
+/// One worker's copy of the backends.
+#[derive(Debug, Default)]
+struct Turns {
+    /// The old and the new version, each with the worker's place in it. Without a split, all are old.
+    versions: [(Vec<Arc<Backend>>, usize); 2],
+    percent: u32,
+    sequence: u32,
 }
 
 /// One task. A later task at the same address is another backend, and gets none of these connections.
@@ -57,6 +77,7 @@ pub struct Backend {
     /// With `ca`, all requests share one connection: a server accepts only a few from a client without a certificate.
     shared: tokio::sync::Mutex<Option<http2::SendRequest<RequestBody>>>,
     is_removed: AtomicBool,
+    is_new: AtomicBool,
     pool: PerWorker<Pool>,
 }
 
@@ -101,12 +122,23 @@ pub enum HttpSender {
 pub struct Lease {
     pub backend: Arc<Backend>,
     pub sender: Option<Sender>,
+    pub _in_flight: Option<InFlight>,
 }
 
 impl Upstream {
     pub fn new(service: &str, port: u16) -> Upstream {
-        let (requests, endpoints, turns) = Default::default();
-        Upstream { name: format!("{service}:{port}"), requests, port, endpoints, turns }
+        let (requests, endpoints, turns, load, is_metered, is_split) = Default::default();
+        Upstream {
+            name: format!("{service}:{port}"),
+            requests,
+            port,
+            endpoints,
+            turns,
+            load,
+            held: Semaphore::new(HELD_MAX),
+            is_metered,
+            is_split,
+        }
     }
 
     pub fn set_endpoints(&self, endpoints: Endpoints) {
@@ -124,7 +156,7 @@ impl Upstream {
                 Arc::new(Backend::new(&self.name, (*address, self.port).into(), endpoints.ca.clone()))
             })
         }));
-        self.turns.all().for_each(|mut turn| turn.0.clone_from(&backends));
+        self.divide(&backends, &endpoints);
         // A draining task is stopped once it has no connections.
         for backend in current.1.iter().filter(|backend| !endpoints.ready.contains(&backend.address.ip())) {
             backend.is_removed.store(true, Relaxed);
@@ -133,16 +165,60 @@ impl Upstream {
         *current = (endpoints, backends);
     }
 
-    /// Round robin, unless `sticky` names a task that works.
+    fn divide(&self, backends: &[Arc<Backend>], endpoints: &Endpoints) {
+        let split = endpoints.split.as_ref();
+        for backend in backends {
+            backend.is_new.store(split.is_some_and(|split| split.new.contains(&backend.address.ip())), Relaxed);
+        }
+        for mut turns in self.turns.all() {
+            (turns.versions[1].0, turns.versions[0].0) = backends.iter().cloned().partition(|b| b.is_new.load(Relaxed));
+            turns.percent = split.map_or(0, |split| split.percent);
+        }
+        self.load.begin_round(split.map_or(0, |split| split.round));
+        self.is_split.store(split.is_some(), Relaxed);
+        self.is_metered.store(endpoints.is_metered, Relaxed);
+    }
+
+    /// Chooses a version by its share, and then a task of it by round robin, unless `sticky` names a task that works.
+    /// The other version stands in while no task of the chosen one works, except for a new one at 0 percent.
     pub fn choose(&self, sticky: Option<&[u8]>) -> Option<Arc<Backend>> {
-        let (backends, turn) = &mut *self.turns.own();
+        let Turns { versions: [old, new], percent, sequence } = &mut *self.turns.own();
         let works = |backend: &&Arc<Backend>| backend.failed_at().is_none_or(|at| at.elapsed() >= EJECTED_FOR);
-        let named = sticky.and_then(|id| backends.iter().find(|backend| backend.id.as_bytes() == id)).filter(works);
-        let mut in_turn = (0..backends.len()).map(|_| {
-            *turn = (*turn + 1) % backends.len();
-            &backends[*turn]
+        let mut open = old.0.iter().filter(|_| *percent < 100).chain(new.0.iter().filter(|_| *percent > 0));
+        if let Some(named) = sticky.and_then(|id| open.find(|backend| backend.id.as_bytes() == id)).filter(works) {
+            return Some(Arc::clone(named));
+        }
+        *sequence = sequence.wrapping_add(GOLDEN_STEP);
+        let has_no_share = *percent == 0 && !old.0.is_empty();
+        let mut versions =
+            if (u64::from(*sequence) * 100) >> 32 < u64::from(*percent) { [new, old] } else { [old, new] };
+        let versions = &mut versions[..if has_no_share { 1 } else { 2 }];
+        let working = versions.iter_mut().find_map(|(backends, turn)| {
+            let mut in_turn = (0..backends.len()).map(|_| {
+                *turn = (*turn + 1) % backends.len();
+                &backends[*turn]
+            });
+            in_turn.find(works).cloned()
         });
-        named.or_else(|| in_turn.find(works)).or_else(|| backends.iter().min_by_key(|b| b.failed_at())).cloned()
+        working.or_else(|| versions.iter().flat_map(|version| &version.0).min_by_key(|b| b.failed_at()).cloned())
+    }
+
+    pub fn is_metered(&self) -> bool {
+        self.is_metered.load(Relaxed)
+    }
+
+    pub fn begin_request(&self) -> Option<InFlight> {
+        self.is_metered().then(|| self.load.begin_request())
+    }
+
+    pub fn begin_attempt(&self, backend: &Backend) -> Option<Attempt<'_>> {
+        self.is_split.load(Relaxed).then(|| self.load.begin_attempt(backend.is_new.load(Relaxed)))
+    }
+
+    /// Has the service woken, if it sleeps.
+    pub fn wake(&self) {
+        let signal = locked(&self.endpoints).0.wake.clone();
+        signal.iter().for_each(|signal| signal.0());
     }
 
     /// The number of ready tasks, and how long to wait for one that accepts.
@@ -172,7 +248,15 @@ impl Backend {
     fn new(upstream: &str, address: SocketAddr, ca: Option<Arc<str>>) -> Backend {
         let id =
             BASE64_URL_SAFE_NO_PAD.encode(&digest(&SHA256, format!("{upstream} {address}").as_bytes()).as_ref()[..12]);
-        Backend { address, id, ca, shared: None.into(), is_removed: AtomicBool::new(false), pool: PerWorker::default() }
+        Backend {
+            address,
+            id,
+            ca,
+            shared: None.into(),
+            is_removed: AtomicBool::new(false),
+            is_new: AtomicBool::new(false),
+            pool: PerWorker::default(),
+        }
     }
 
     fn failed_at(&self) -> Option<Instant> {

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::view::View;
 
-/// How long after its start the new task of an update may refuse connections without its clients noticing.
+/// How long after its start an updated or autoscaled task may refuse connections without its clients noticing.
 const WARM_UP: Duration = Duration::from_secs(30);
 /// How long connections are held back for a task that is replaced. One that still runs after that ignores its stop
 /// signal or takes its time, and serves on until it ends.
@@ -44,7 +44,7 @@ pub async fn run(
             if !counts_as_lost(&newest, set.node) {
                 table = newest;
             }
-            let (changing, paused) = updates.changing_and_paused(&set, &view, now);
+            let (changing, paused) = updates.changing_and_paused(&set, &table, &view, now);
             let plan = NetworkPlan {
                 cluster: set.cluster,
                 node: set.node,
@@ -121,6 +121,7 @@ impl Updates {
     fn changing_and_paused(
         &mut self,
         set: &AssignmentSet,
+        table: &EndpointTable,
         view: &View,
         now: Instant,
     ) -> (BTreeSet<Ipv4Addr>, BTreeSet<Ipv4Addr>) {
@@ -132,7 +133,9 @@ impl Updates {
                 self.warm_at.entry(*id).or_insert(now + WARM_UP);
             }
             let is_replaced = set.stops_for_successor(task);
-            if is_replaced || (task.generation > 1 && self.warm_at.get(id).is_none_or(|at| now < *at)) {
+            let is_scaled = table.services.get(&task.service).is_some_and(|service| service.network.load.is_some());
+            let has_clients = task.generation > 1 || is_scaled;
+            if is_replaced || (has_clients && self.warm_at.get(id).is_none_or(|at| now < *at)) {
                 changing.extend(set.address_of(task));
             }
             if is_replaced && now < *self.resume_at.entry(*id).or_insert(now + PAUSE) {

@@ -135,6 +135,7 @@ async fn run_with(
         labels: config.labels,
         advertised,
         dataplane: network.status,
+        load: network.load,
         deregistrations: deregistrations_tx,
         servers: node.ledger.servers()?,
         ledger: Arc::clone(&node.ledger),

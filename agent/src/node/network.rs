@@ -14,7 +14,8 @@ use agent_dataplane::network::wireguard::keys::Keys;
 use agent_dataplane::protocol::{DataplaneDir, DataplaneStatus};
 use agent_dataplane::sockets::Sockets;
 use agent_dataplane::{client, server};
-use tokio::sync::watch;
+use proto::load::LoadReport;
+use tokio::sync::{mpsc, watch};
 
 use super::tasks::Tasks;
 use super::{Mode, Node};
@@ -22,6 +23,7 @@ use crate::config::{AgentError, Config};
 use crate::dataplane::gate::NetworkGate;
 use crate::dataplane::{certificates, containers, key_rotation, planner};
 use crate::fingerprint::Advertised;
+use crate::load::{LoadReporter, REPORTS_WAITING};
 use crate::self_test;
 
 /// What the network's tasks tell the rest of the agent.
@@ -31,6 +33,7 @@ pub(super) struct Network {
     pub(super) advertised: watch::Receiver<Advertised>,
     pub(super) connections: Connections,
     pub(super) gate: NetworkGate,
+    pub(super) load: mpsc::Receiver<LoadReport>,
 }
 
 pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<Network, AgentError> {
@@ -41,6 +44,7 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
     let (status_tx, status) = watch::channel(None);
     let (firewall_problem_tx, firewall_problem) = watch::channel(String::new());
     let (advertised_tx, advertised) = watch::channel(config.advertised.clone());
+    let (reports, load) = mpsc::channel(REPORTS_WAITING);
     let (connections, mut gate) = (Connections::default(), NetworkGate::default());
 
     let shutting_down = config.shutdown.begun.subscribe();
@@ -59,7 +63,9 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
         tasks.spawn("data plane client", client::run(dir, plans.clone(), status_tx));
         tasks.spawn("namespace setup", containers::set_up(sets(), views(), endpoints(), status.clone(), interfaces_tx));
         tasks.spawn("drain watcher", containers::watch_clients(sets(), views(), connections.clone()));
+        let reporter = LoadReporter { data_dir: config.data_dir.clone(), tables: endpoints(), views: views(), reports };
+        tasks.spawn("load reporter", reporter.run(status.clone()));
         tasks.spawn("firewall test", self_test::run(plans, firewall_problem_tx));
     }
-    Ok(Network { status, firewall_problem, advertised, connections, gate })
+    Ok(Network { status, firewall_problem, advertised, connections, gate, load })
 }

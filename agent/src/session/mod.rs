@@ -16,6 +16,7 @@ use proto::hello::{ENDPOINT_CHANGES, HelloProblem, accept, has_feature, hello};
 use proto::id::{NodeId, TaskId};
 use proto::inventory::Inventory;
 use proto::limits::HEARTBEAT_MS;
+use proto::load::LoadReport;
 use proto::node::{CONNECTED, NodeConditions};
 use proto::peer::{explain_status, usable_addresses};
 use proto::revision::{Epoch, Revision, Time};
@@ -92,6 +93,7 @@ pub struct Session {
     pub dataplane: watch::Receiver<Option<DataplaneStatus>>,
     /// `None` unless the last server had the feature `ENDPOINT_CHANGES`.
     pub deregistrations: watch::Sender<Option<Deregistrations>>,
+    pub load: mpsc::Receiver<LoadReport>,
     pub reporter: Reporter,
     pub conditions: watch::Receiver<NodeConditions>,
     /// `None` until the first scan.
@@ -349,6 +351,8 @@ impl<'a> Connection<'a> {
         self.session.conditions.mark_changed();
         self.session.inventory.mark_changed();
         self.session.dataplane.mark_changed();
+        // Reports from the time without a server are out of date.
+        while self.session.load.try_recv().is_ok() {}
         let reporter = self.session.reporter.clone();
         let link = self.session.link.clone();
         let renewed = link.renewed();
@@ -373,6 +377,7 @@ impl<'a> Connection<'a> {
                 },
                 Ok(()) = self.session.inventory.changed(), if self.takes_inventory => self.inventory().await,
                 Ok(()) = self.session.dataplane.changed() => self.confirm_endpoints().await,
+                Some(load) = self.session.load.recv() => self.send(v1::agent_message::Message::Load((&load).into())).await,
                 () = reporter.filled() => true,
                 () = &mut renewed => return ended("reconnecting with a renewed certificate".into()),
                 () = tokio::time::sleep_until(due), if waiting => self.batch().await,

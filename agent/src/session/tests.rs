@@ -114,6 +114,7 @@ async fn begin() -> Test {
         tasks_to_hand_over: watch::Sender::default(),
         advertised: watch::Sender::default().subscribe(),
         dataplane: watch::channel(None).1,
+        load: mpsc::channel(1).1,
         deregistrations: watch::Sender::default(),
         servers: Vec::new(),
         logs: LogStreams::new(runtime, link.clone()),

@@ -16,6 +16,7 @@ mod manifest;
 mod options;
 mod project;
 mod query;
+mod quota;
 mod recovery;
 mod service;
 mod task;
@@ -41,6 +42,7 @@ pub use manifest::*;
 pub use options::*;
 pub use project::*;
 pub use query::*;
+pub use quota::*;
 pub use recovery::*;
 pub use service::*;
 pub use task::*;
@@ -145,6 +147,8 @@ pub enum Command {
     Secret(SecretArgs),
     /// Grant a project privileges, such as host paths
     Permission(PermissionArgs),
+    /// Set a project's priority, and limit its replicas, CPU and memory
+    Quota(QuotaArgs),
     /// Make, list and revoke join tokens
     Token(TokenArgs),
     /// List and revoke operators

@@ -40,6 +40,19 @@ pub enum RolloutCommand {
     Pause(RolloutSteerArgs),
     /// Continue, ignoring the failures so far
     Resume(RolloutSteerArgs),
+    /// End the present step of a canary or blue-green update
+    Promote(RolloutPromoteArgs),
+    /// Roll back the release of a canary or blue-green update
+    Abort(RolloutSteerArgs),
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct RolloutPromoteArgs {
+    #[command(flatten)]
+    pub steer: RolloutSteerArgs,
+    /// Skip the remaining steps too
+    #[arg(long)]
+    pub full: bool,
 }
 
 /// Arguments of `ctl rollout status` and `history`.
@@ -70,7 +83,7 @@ pub struct RolloutUndoArgs {
     pub output: super::DataOutput,
 }
 
-/// Arguments of `ctl rollout pause` and `resume`.
+/// Arguments of `ctl rollout pause`, `resume` and `abort`.
 #[derive(Debug, ClapArgs)]
 pub struct RolloutSteerArgs {
     /// [PROJECT/]SERVICE

@@ -95,6 +95,11 @@ impl Client {
         call!(self, change, "changing the permissions", set_permissions, request).map(drop)
     }
 
+    pub async fn set_quota(&self, project: &str, quota: v1::Quota) -> Result<(), CallError> {
+        let request = v1::SetQuotaRequest { request: self.next_id(), project: project.to_owned(), quota: Some(quota) };
+        call!(self, change, "changing the quota", set_quota, request).map(drop)
+    }
+
     pub async fn put_login(&self, project: &str, login: v1::Login) -> Result<v1::PutLoginResponse, CallError> {
         let request = v1::PutLoginRequest { request: self.next_id(), project: project.to_owned(), login: Some(login) };
         call!(self, change, "storing the login", put_login, request)

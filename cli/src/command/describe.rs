@@ -243,6 +243,9 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
             if service.global { "Nodes" } else { "Replicas" },
             format!("{} wanted, {} ready, {} current", service.replicas, service.ready, service.current),
         );
+        if let Some(v1::Scaling { min, max, last_change, .. }) = &service.scaling {
+            page.field("Scaling", format!("{min} to {max} replicas\n{}", one_line(last_change)).trim_end());
+        }
         page.field("Generation", service.generation.to_string());
         if let Some(rollout) = &service.rollout {
             let done = rollout.slots.iter().filter(|s| s.state() == Some(SlotState::Done)).count();

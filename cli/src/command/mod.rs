@@ -34,6 +34,7 @@ pub mod permission;
 pub mod plan;
 pub mod port_forward;
 pub mod pull;
+pub mod quota;
 pub mod readiness;
 pub mod registry;
 pub mod report;

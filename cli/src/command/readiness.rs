@@ -312,8 +312,11 @@ impl Judge {
             return service.state() == Some(ServiceState::Stopped);
         }
         let Some(wanted) = self.goal.services.get(name) else { return false };
-        // Only the server knows a global service's replica count. Zero eligible nodes does not count as success.
-        let wanted = &if service.global { service.replicas } else { *wanted };
+        if service.rollout.as_ref().is_some_and(|rollout| rollout.awaits_promotion) {
+            return true;
+        }
+        // Only the server knows the count of a global or autoscaled service. Zero eligible nodes is no success.
+        let wanted = &if service.global || service.scaling.is_some() { service.replicas } else { *wanted };
         if service.replicas != *wanted || service.global && *wanted == 0 {
             return false;
         }
@@ -321,7 +324,8 @@ impl Judge {
             return true;
         }
         if *wanted == 0 {
-            return self.tasks(snapshot, name).next().is_none();
+            let can_wake = service.scaling.is_none() || service.ports.iter().all(is_published);
+            return can_wake && self.tasks(snapshot, name).next().is_none();
         }
         let is_young = |t: &v1::Task| self.ran_ms(t, snapshot.at_unix_ms, now_ms) < ONCE_MS;
         if self.goal.once.contains(name) && self.current(snapshot, name).any(is_young) {

@@ -51,7 +51,8 @@ fn add_outcome(document: &mut Value, ended: &WaitOutcome) {
     let (state, failures) = match ended {
         WaitOutcome::Done(snapshot) => {
             document["tasks"] = snapshot.tasks.iter().map(|task| json!(Task::from(task))).collect();
-            ("done", Vec::new())
+            let waits = snapshot.services.iter().flat_map(|s| &s.rollout).any(|rollout| rollout.awaits_promotion);
+            (if waits { "awaits-promotion" } else { "done" }, Vec::new())
         }
         WaitOutcome::RolledBack(rollback) => {
             document["restored_release"] = rollback.to.into();
@@ -102,7 +103,10 @@ fn format_of(command: &Command) -> Option<DataFormat> {
         Command::Plan(args) => data(args.output.format),
         Command::Rollout(args) => match &args.command {
             RolloutCommand::Status(args) | RolloutCommand::History(args) => data(args.output.format),
-            RolloutCommand::Pause(args) | RolloutCommand::Resume(args) => args.output.format,
+            RolloutCommand::Promote(args) => args.steer.output.format,
+            RolloutCommand::Abort(args) | RolloutCommand::Pause(args) | RolloutCommand::Resume(args) => {
+                args.output.format
+            }
             RolloutCommand::Undo(args) => args.output.format,
             RolloutCommand::Restart(args) => args.output.format,
         },

@@ -1,4 +1,4 @@
-//! `ctl rollout`: status, history, pause, resume and undo of a service's updates.
+//! `ctl rollout`: status, history, pause, resume, promote, abort and undo of a service's updates.
 //!
 //! The servers perform rollouts and automatic rollbacks themselves.
 
@@ -32,6 +32,15 @@ pub async fn run(session: &mut Session, args: &RolloutArgs) -> Result<Exit, Fail
         }
         RolloutCommand::Pause(args) => steer(session, args, v1::RolloutAction::Pause, "paused").await,
         RolloutCommand::Resume(args) => steer(session, args, v1::RolloutAction::Resume, "goes on").await,
+        RolloutCommand::Promote(args) if args.full => {
+            steer(session, &args.steer, v1::RolloutAction::PromoteFull, "is promoted").await
+        }
+        RolloutCommand::Promote(args) => {
+            steer(session, &args.steer, v1::RolloutAction::Promote, "has ended its step, and goes on").await
+        }
+        RolloutCommand::Abort(args) => {
+            steer(session, args, v1::RolloutAction::Abort, "is aborted: the old version gets all requests").await
+        }
     }
 }
 
@@ -96,7 +105,11 @@ fn status_text(snapshot: &v1::Snapshot, service: &v1::Service, width: Option<usi
     if !rollout.cause.is_empty() {
         text.push_str(&format!("{}  {}\n", paint(DIM, "cause"), one_line(&rollout.cause)));
     }
+    for line in rollout.canary_results.iter().chain(rollout.canary.as_ref().map(|canary| &canary.summary)) {
+        text.push_str(&format!("{}  {}\n", paint(DIM, "steps"), one_line(line)));
+    }
     let order = match rollout.stop_first.as_str() {
+        "" if rollout.canary.is_some() => "all old containers run until the last step has passed".to_owned(),
         "" => "the old container of a slot serves until the new one is done".to_owned(),
         why => format!("the old container of a slot stops before the new one starts: {why}"),
     };

@@ -25,6 +25,13 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
         }
         changes.push((found, replicas));
     }
+    let is_autoscaled = |found: &ResolvedName| {
+        snapshot.services.iter().any(|s| s.key.as_ref() == Some(&found.key) && s.scaling.is_some())
+    };
+    let note = match changes.iter().all(|(found, _)| is_autoscaled(found)) {
+        true => "autoscaling goes on from this count",
+        false => "the next `ctl apply` restores the replica count from the Compose file",
+    };
     let mut goals: BTreeMap<String, WaitGoal> = BTreeMap::new();
     for (found, replicas) in changes {
         let answer = client.scale(found.key.clone(), replicas).await?;
@@ -49,7 +56,6 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
         }
         session.terminal.say(&format!("{total} container{} as asked", plural(total)));
     }
-    let note = "the next `ctl apply` restores the replica count from the Compose file";
     session.terminal.say(&paint(DIM, note));
     Ok(Exit::Done)
 }

@@ -100,6 +100,7 @@ pub async fn until(
 ) -> Result<WaitOutcome, Failure> {
     let started = Instant::now();
     let mut watch = Watch::new(client, &goal.project, EVENTS_READ);
+    let since_revision = goal.revision;
     let mut assess = Judge::new(goal);
     let mut progress = Progress::default();
     let mut latest: Option<v1::Snapshot> = None;
@@ -135,7 +136,23 @@ pub async fn until(
     };
     progress.clear(terminal);
     latest.iter().for_each(|snapshot| say_network_problems(terminal, snapshot));
+    if let WaitOutcome::Done(snapshot) = &ended {
+        say_canaries(terminal, snapshot, since_revision);
+    }
     Ok(ended)
+}
+
+/// Says how the canary steps of this change were judged, and which of them wait for an operator.
+fn say_canaries(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revision: u64) {
+    for service in &snapshot.services {
+        let Some((key, rollout)) = service.key.as_ref().zip(service.rollout.as_ref()) else { continue };
+        let name = crate::name::full(key);
+        let is_new = service.modified > since_revision && rollout.failed_release == 0;
+        terminal.notes(rollout.canary_results.iter().filter(|_| is_new).map(|line| format!("{name}: {line}")));
+        if rollout.awaits_promotion {
+            terminal.notes([format!("{name} waits for `ctl rollout promote {name}` or `ctl rollout abort {name}`")]);
+        }
+    }
 }
 
 /// Reports nodes whose containers cannot reach DNS, since that may be the cause of other failures.

@@ -19,7 +19,8 @@ const STEP_COLUMNS: usize = 8;
 /// Maximum changes listed for other projects.
 const ELSEWHERE_SHOWN: usize = 3;
 /// The only fields shown for a new service.
-const TOLD_OF_NEW: [&str; 3] = ["image", "deploy.replicas", "ports"];
+const TOLD_OF_NEW: [&str; 6] =
+    ["image", "deploy.replicas", "ports", "x-wherry.scale.min", "x-wherry.scale.max", "x-wherry.update.canary.steps"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlanDetail {

@@ -78,11 +78,14 @@ impl Progress {
             let state = line.state.as_str();
             let mut now = format!("{state} {}", line.count).trim_end().to_owned();
             let reason = one_line(&line.reason);
+            // A canary step lasts long, and changes neither the state nor the count.
+            let step = reason.split("; ").next().filter(|first| first.starts_with("canary "));
             let shown = match TELLING.contains(&state) && !reason.is_empty() {
+                _ if let Some(step) = step => format!("{now}: {step}"),
                 true => format!("{now}: {reason}"),
                 false => now.clone(),
             };
-            if WORSENING.contains(&state) {
+            if WORSENING.contains(&state) || step.is_some() {
                 now.clone_from(&shown);
             }
             if self.said.insert((line.name.clone(), now)) {

@@ -28,7 +28,7 @@ pub fn of_state(state: &str) -> Style {
         | "succeeded" => GOOD,
         "failed" | "unhealthy" | "backing-off" | "lost" | "degraded" | "down" | "unreachable" | "rolled-back"
         | "paused" | "unavailable" | "critical" | "firing" | "timed-out" | "missed" => BAD,
-        "idle" | "stopped" | "learner" | "superseded" | "waits" | "cancelled" | "" => PLAIN,
+        "idle" | "sleeping" | "stopped" | "learner" | "superseded" | "waits" | "cancelled" | "" => PLAIN,
         _ => MOVING,
     }
 }

@@ -65,7 +65,7 @@ pub fn projects(snapshot: &v1::Snapshot) -> Table {
 }
 
 pub fn services(snapshot: &v1::Snapshot, wide: bool) -> Table {
-    let titles = ["NAME", "STATE", "READY", "IMAGE", "PORTS", "GENERATION", "CURRENT", "AGE", "REASON"];
+    let titles = ["NAME", "STATE", "READY", "SCALE", "IMAGE", "PORTS", "GENERATION", "CURRENT", "AGE", "REASON"];
     let mut table = Table::new(&titles);
     for s in snapshot.services.iter().filter(|s| s.job.is_none()) {
         let key = s.key.clone().unwrap_or_default();
@@ -73,6 +73,7 @@ pub fn services(snapshot: &v1::Snapshot, wide: bool) -> Table {
             full(&key).into(),
             Cell::state(&s.state),
             ready_cell(s),
+            s.scaling.as_ref().map(|scaling| format!("{}-{}", scaling.min, scaling.max)).unwrap_or_default().into(),
             Cell::image(&s.image),
             ports_text(s).into(),
             only(wide, s.generation.to_string()),
@@ -123,7 +124,8 @@ pub fn tasks(snapshot: &v1::Snapshot, wide: bool) -> Table {
 /// The task table, plus a row with the reason for each service that has no tasks yet.
 pub fn processes(snapshot: &v1::Snapshot, wide: bool) -> Table {
     let mut table = if wide { tasks(snapshot, true) } else { tasks(&one_task_a_slot(snapshot), false) };
-    for service in snapshot.services.iter().filter(|s| s.replicas > 0 && !s.reason.is_empty()) {
+    for service in snapshot.services.iter().filter(|s| (s.replicas > 0 || s.scaling.is_some()) && !s.reason.is_empty())
+    {
         if snapshot.tasks.iter().any(|t| t.service == service.key) {
             continue;
         }

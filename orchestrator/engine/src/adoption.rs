@@ -170,7 +170,7 @@ fn difference(old: &Service, new: &Service) -> String {
         (new.is_stopped() && !old.is_stopped(), "runs nowhere: left stopped".to_owned()),
         (new.is_active() && !old.is_active(), "was started again".to_owned()),
         (new.spec_hash != old.spec_hash, format!("newer containers: {}", new.spec.container.image)),
-        (new.spec.replicas != old.spec.replicas, format!("scaled from {} to {}", old.spec.replicas, new.spec.replicas)),
+        (new.replicas() != old.replicas(), format!("scaled from {} to {}", old.replicas(), new.replicas())),
         (is_paused, "several versions: its update is paused".to_owned()),
     ];
     let found: Vec<String> = differences.into_iter().filter_map(|(holds, text)| holds.then_some(text)).collect();

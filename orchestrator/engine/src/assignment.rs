@@ -105,7 +105,9 @@ fn drain_max_ms(state: &State, task: &Task) -> u64 {
     if task.drain_ms == 0 || state.tasks_in(&task.service, task.slot).any(|other| waits(other)) {
         return 0;
     }
-    state.service(&task.service).map_or(0, |service| service.spec.drain_max_ms())
+    // A task that yields to another project has a shortened drain.
+    let spec = state.service(&task.service).map(|service| &service.spec);
+    spec.filter(|spec| task.drain_ms >= spec.drain_ms).map_or(0, |spec| spec.drain_max_ms())
 }
 
 /// Every node forwards every published port: clients may ask any of them.

@@ -17,11 +17,11 @@ use super::model::console::ConsoleChange;
 use super::model::copies::CopyChange;
 use super::model::gateway::GatewayChange;
 use super::model::job::JobStep;
-use super::model::{AlertChange, ArtifactChange, RecoveryStep, SettingsChange};
+use super::model::{AlertChange, ArtifactChange, LoadStep, RecoveryStep, SettingsChange};
 use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
 use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
-use super::state::versions::{ALERTS, CONSOLE, RECOVERY, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
+use super::state::versions::{ALERTS, CONSOLE, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED};
 use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL,
     PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
@@ -205,6 +205,8 @@ pub enum Command {
     ChangeCopies { change: Box<CopyChange> },
     /// Publishes the console, or changes its links and sessions.
     ChangeConsole { change: Box<ConsoleChange> },
+    /// Scales services and advances canary updates, by the load that nodes have reported.
+    StepLoad { steps: Vec<(ServiceKey, LoadStep)> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -273,6 +275,9 @@ impl Command {
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::UndoProject { .. } => UNDO_TO_SERVED,
             Command::ChangeConsole { .. } => CONSOLE,
+            Command::StepLoad { .. } | Command::SteerRollout { how: Steer::Promote { .. } | Steer::Abort, .. } => {
+                SCALING
+            }
             Command::ChangeAlerts { .. } => ALERTS,
             Command::StepJobs { .. } | Command::ChangeCopies { .. } => SCHEDULES,
             Command::ChangeGateway { change: GatewayChange::Configure(set) } if set.contains_key("health-port") => {
@@ -356,6 +361,10 @@ pub enum Steer {
     Pause,
     /// Continue, and reset the failure count.
     Resume,
+    /// End the present canary step; with `full`, all of them.
+    Promote { full: bool },
+    /// Roll back the release of a canary update.
+    Abort,
     /// Restore the service's spec from an earlier release, as a new release.
     Undo {
         /// The release to restore; `None` picks the latest in which the service's spec was different and has served.

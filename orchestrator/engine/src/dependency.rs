@@ -18,7 +18,9 @@ pub fn is_condition_met(state: &State, target: &Service, condition: DependencyCo
     };
     // Slots, not tasks: while one task replaces another, both may be ready.
     let set = SlotSet::of(state, target);
-    let own = state.tasks_of(&target.key).filter(|t| t.is_wanted() && t.spec_hash == target.spec_hash);
+    // During canary steps the old version is the one that serves, perhaps for hours.
+    let counts = |task: &Task| task.spec_hash == target.spec_hash || target.open_canary().is_some();
+    let own = state.tasks_of(&target.key).filter(|t| t.is_wanted() && counts(t));
     let slots: BTreeSet<Slot> =
         own.filter(|t| set.contains(t.slot) && set.includes_task(t) && met(t)).map(|t| t.slot).collect();
     // A global service with no eligible node never meets a condition.

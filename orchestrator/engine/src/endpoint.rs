@@ -143,6 +143,8 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
     let lost =
         state.tasks_of(&service.key).filter(|t| !is_on_live_node(state, t) && t.container.isolation.is_on_bridge());
     let fixed = state.outside_addresses(&service.spec);
+    let wanted = || state.tasks_of(&service.key).filter(|task| task.is_wanted());
+    let wakes = service.is_active() && service.spec.can_sleep() && wanted().next().is_none();
     ServiceNetwork {
         address: service.address,
         mode: connectivity.map_or(EndpointMode::Dnsrr, |connectivity| connectivity.endpoint_mode),
@@ -154,7 +156,8 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
             .map(|(key, on, address)| (on.name_in_cluster(&service.key.project, key), address))
             .collect(),
         on_lost_nodes: lost.flat_map(|task| only_v4(&task.addresses)).collect(),
-        expects_endpoint: state.tasks_of(&service.key).any(|task| task.is_wanted() && will_run(task)),
+        expects_endpoint: wakes || wanted().any(|task| will_run(task)),
+        load: crate::load::policy(state, service).map(Arc::new),
     }
 }
 

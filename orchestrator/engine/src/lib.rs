@@ -13,7 +13,7 @@
 //! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
 //!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `console`, `gateway`, `isolation`, `images`,
 //!    `adoption`,
-//!    `dependency`, `jobs` and `copies`.
+//!    `dependency`, `jobs`, `copies` and `load`.
 //! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
 //!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
 //! 5. Views for operators: `explain` and `preview`.
@@ -38,6 +38,7 @@ pub mod images;
 pub mod isolation;
 pub mod jobs;
 pub mod lease;
+pub mod load;
 mod local_hosts;
 pub mod model;
 pub mod moves;

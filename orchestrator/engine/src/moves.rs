@@ -8,7 +8,7 @@ use proto_model::spec::{OnLost, UpdateOrder};
 
 use crate::model::{Need, Node, Service, Task, Tie, Volume};
 use crate::placement::data::DataRefusal;
-use crate::placement::{FreeCapacity, Refusal, filter};
+use crate::placement::{FreeCapacity, Refusal, affinity, filter};
 use crate::reason::Reason;
 use crate::state::State;
 
@@ -21,6 +21,8 @@ pub fn cause(state: &State, service: &Service, task: &Task) -> Option<Reason> {
         Reason::NodeDraining { node: task.node }
     } else if !node.conditions.disk_problem.is_empty() && !task.is_satisfied() {
         Reason::DiskFull { node: task.node }
+    } else if let Some(rule) = affinity::broken(state, service, task.node) {
+        Reason::AffinityBroken { because: rule.to_string() }
     } else {
         task.move_to.map(|_| Reason::Rebalancing)?
     };
@@ -109,7 +111,7 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
         if let Some((need, there)) = restored_elsewhere(state, service, volume, to).filter(|_| !is_up) {
             return cannot(format!("it also needs {need}, which is on {}", state.node_name(there)));
         }
-        if is_up && (1..=service.spec.replicas).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
+        if is_up && (1..=service.replicas()).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
             return cannot("it also has an anonymous volume; give that a name in the Compose file".to_owned());
         }
         for need in state.needs(service).iter().filter(|need| is_up && need.tie == Tie::Node) {

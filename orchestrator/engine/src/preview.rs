@@ -1,7 +1,7 @@
 //! Dry run: applies a command to a copy of State, then reconciles repeatedly with simulated agents.
 //!
-//! The first step is exactly what the leader would do next. Later steps assume that every pull, start and health check
-//! succeeds, and that no node goes up or down. Pure. Called by `api`.
+//! The first step is exactly what the leader would do next. Later steps assume that every pull, start, health check
+//! and canary step succeeds, and that no node goes up or down. Pure. Called by `api`.
 
 use proto_model::assignment::Desired;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, TaskId};
@@ -14,13 +14,14 @@ use std::collections::BTreeMap;
 
 use super::adoption::{AdoptedService, compare};
 use super::apply::apply;
-use super::command::{Command, Stamped};
+use super::command::{Command, Stamped, Steer};
 use super::lease::Leases;
 use super::model::node::CLOSED_GRACE_MS;
 use super::model::{Asker, RecoveryStep, Service, Task};
 use super::outcome::{Outcome, Rejection};
 use super::placement::location::is_open;
-use super::plan::{Change, Plan, Unplaced};
+use super::plan::{Change, Plan, Planned, Unplaced};
+use super::reason::Reason;
 use super::reconcile::{next_deadline, reconcile};
 use super::state::State;
 
@@ -119,13 +120,13 @@ impl StateCopy<'_> {
             let plan = reconcile(&self.copy, &leases, self.now);
             *unplaced = plan.unplaced.clone();
             // Always keep the first plan, even if empty, so that later steps do not look immediate.
-            let is_followed = steps.is_empty() || plan.changes.iter().any(|c| self.is_ours(&c.change));
+            let is_followed = steps.is_empty() || plan.changes.iter().any(|c| concerns(&self.copy, c, self.project));
             if is_followed {
                 steps.push(Step { from: self.copy.clone(), plan: plan.clone() });
             }
             let acted = !plan.is_empty() && self.accepted(plan) > 0;
             let reported = self.simulate_inventories() | self.simulate_agents();
-            if acted || reported {
+            if acted || reported || self.promote_canary() {
                 idle = 0;
                 continue;
             }
@@ -156,8 +157,13 @@ impl StateCopy<'_> {
         }
     }
 
-    fn is_ours(&self, change: &Change) -> bool {
-        project_of(&self.copy, change).is_some_and(|p| p == *self.project)
+    /// Returns false if no canary of the project waits for a verdict.
+    fn promote_canary(&mut self) -> bool {
+        let Some(service) = self.copy.services_of(self.project).find(|service| service.open_canary().is_some()) else {
+            return false;
+        };
+        let command = Command::SteerRollout { service: service.key.clone(), how: Steer::Promote { full: true } };
+        matches!(self.command(command), Outcome::Done { changed: true, .. })
     }
 
     /// Whether any service of the project is still changing, so that advancing the clock may help.
@@ -191,8 +197,10 @@ impl StateCopy<'_> {
     /// Simulates agents reporting success for their tasks. Returns false if no status changed.
     fn simulate_agents(&mut self) -> bool {
         let mut reports: BTreeMap<NodeId, Vec<(TaskId, TaskStatus)>> = BTreeMap::new();
-        for service in self.copy.services_of(self.project) {
-            for task in self.copy.tasks_of(&service.key) {
+        for service in self.copy.services() {
+            // The project may be waiting for the capacity of another project's stopping task.
+            let matters = |task: &Task| service.key.project == *self.project || task.desired == Desired::Stop;
+            for task in self.copy.tasks_of(&service.key).filter(|task| matters(task)) {
                 let is_on_live_node = self.copy.node(task.node).is_some_and(|n| n.is_up());
                 if let Some(status) = self.simulated_status(service, task).filter(|_| is_on_live_node) {
                     reports.entry(task.node).or_default().push((task.id, status));
@@ -248,6 +256,12 @@ impl StateCopy<'_> {
         };
         !service.spec.restart.never_completes() && self.copy.services_of(self.project).any(|s| waits(s))
     }
+}
+
+/// Whether the change is in the project, or frees capacity for it.
+pub fn concerns(state: &State, planned: &Planned, project: &ProjectName) -> bool {
+    matches!(&planned.reason, Reason::Preempted { by } if by.project == *project)
+        || project_of(state, &planned.change).is_some_and(|own| own == *project)
 }
 
 /// The project a change is about; `None` when it is about a node or about content.

@@ -1,6 +1,6 @@
 //! Why a change is planned: the event users see and part of the answer of `ctl why`.
 
-use proto_model::id::{NodeId, ServiceName, TaskId};
+use proto_model::id::{NodeId, ServiceKey, ServiceName, TaskId};
 use proto_model::limits::LEASE_MS;
 use proto_model::spec::DependencyCondition;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,9 @@ use std::fmt;
 use super::failover::BRAKE_MS;
 use super::model::StopFirst;
 use super::state::State;
-use super::state::versions::{ENGINE_LOSS, FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SHUTDOWNS, SLOT_VOLUMES};
+use super::state::versions::{
+    ENGINE_LOSS, FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SCALING, SHUTDOWNS, SLOT_VOLUMES,
+};
 use super::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +150,14 @@ pub enum Reason {
     NeverMade,
     /// An orphaned container no longer exists.
     ContainerGone,
+    /// A service of a project with a higher priority needs the task's reservations.
+    Preempted {
+        by: ServiceKey,
+    },
+    /// The task's node breaks a rule of `x-wherry.placement`.
+    AffinityBroken {
+        because: String,
+    },
 }
 
 impl Reason {
@@ -159,6 +169,7 @@ impl Reason {
             Reason::ServiceStopped | Reason::OneOffExpired => LIFECYCLE,
             Reason::HostShuttingDown { .. } => SHUTDOWNS,
             Reason::EngineDown { .. } => ENGINE_LOSS,
+            Reason::Preempted { .. } | Reason::AffinityBroken { .. } => SCALING,
             Reason::Prepares { because: StopFirst::Fenced }
             | Reason::ManySilent { .. }
             | Reason::StillSilent
@@ -243,6 +254,8 @@ impl Reason {
             Reason::StoppedBefore => "stopped-before",
             Reason::NeverMade => "never-made",
             Reason::ContainerGone => "container-gone",
+            Reason::Preempted { .. } => "preempted",
+            Reason::AffinityBroken { .. } => "affinity-broken",
         }
     }
 }
@@ -317,6 +330,8 @@ impl fmt::Display for Reason {
             Reason::StoppedBefore => write!(f, "its task has already stopped"),
             Reason::NeverMade => write!(f, "this cluster's state does not know it; kept until an operator decides"),
             Reason::ContainerGone => write!(f, "the container is gone"),
+            Reason::Preempted { by } => write!(f, "it yields to {by}, whose project has a higher priority"),
+            Reason::AffinityBroken { because } => write!(f, "it leaves its earlier node: {because}"),
         }
     }
 }

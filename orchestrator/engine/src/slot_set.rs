@@ -38,7 +38,7 @@ impl SlotSet {
     /// The service's desired slots in the current State.
     pub fn of(state: &State, service: &Service) -> SlotSet {
         if !service.is_global() {
-            return SlotSet::Replicas(service.spec.replicas);
+            return SlotSet::Replicas(service.replicas());
         }
         let nodes = state.nodes().filter(|n| check_eligible(&service.spec, n).is_ok() && !is_vacated(state, n));
         SlotSet::Nodes(nodes.map(|n| (slot_of(n), SlotNode { node: n.info.id, is_up: n.is_up() })).collect())

@@ -102,7 +102,8 @@ impl Api {
             }
             ("", "") => {
                 let key: ServiceKey = required("service", request.service).map_err(invalid)?;
-                let answer = explain::why(&state, &key, request.slot.map(Slot), wall);
+                let mut answer = explain::why(&state, &key, request.slot.map(Slot), wall);
+                answer.iter_mut().for_each(|answer| answer.detail.extend(self.load.describe(&state, &key)));
                 (format!("service `{key}`"), answer)
             }
             (project, "") => {

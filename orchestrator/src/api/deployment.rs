@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::engine::State;
+use crate::engine::admission::quota;
+use crate::engine::model::Quota;
 use crate::engine::model::{Artifact, Node, ProjectSettings};
 
 pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -> v1::GetDeploymentResponse {
@@ -31,7 +33,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         volumes: volumes.into_iter().cloned().collect(),
         artifacts: artifacts.into_iter().map(without_layers).collect(),
         nodes: state.nodes().map(|node| node_view(state, node)).collect(),
-        settings: Some(settings_view(Some(project), &usable)),
+        settings: Some(settings_view(state, Some(project), &usable)),
         is_admin,
         pulled: pulled.filter(|(_, digest)| !digest.is_empty()).map(|(name, _)| name.clone()).collect(),
     }
@@ -80,11 +82,22 @@ pub(super) fn artifact_view(state: &State, artifact: &Artifact) -> v1::Artifact 
     v1::Artifact { manifest: Some((&artifact.manifest).into()), holders }
 }
 
-pub(super) fn settings_view(project: Option<&ProjectName>, settings: &ProjectSettings) -> v1::ProjectSettings {
+pub(super) fn settings_view(
+    state: &State,
+    project: Option<&ProjectName>,
+    settings: &ProjectSettings,
+) -> v1::ProjectSettings {
     let secrets = settings.secrets.iter().map(|(name, secret)| {
         (name.clone(), v1::StoredSecret { digest: secret.digest.0.clone(), created_at_unix_ms: secret.created_at.0 })
     });
+    let Quota { priority, replicas, cpu_millis, memory_bytes } = settings.quota;
+    let limited = project.filter(|_| settings.quota != Quota::default());
     v1::ProjectSettings {
+        quota: limited.map(|_| v1::Quota { priority, replicas, cpu_millis, memory_bytes }),
+        used: limited.map(|project| {
+            let [replicas, cpu_millis, memory_bytes] = quota::used(state, project).map(Some);
+            v1::Quota { priority, replicas, cpu_millis, memory_bytes }
+        }),
         project: project.map(ToString::to_string).unwrap_or_default(),
         permissions: settings.granted.iter().map(ToString::to_string).collect(),
         logins: settings.logins.iter().map(|(registry, login)| (registry.clone(), login.username.clone())).collect(),

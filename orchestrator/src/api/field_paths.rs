@@ -5,7 +5,7 @@ use proto::v1;
 use crate::engine::outcome::FieldProblem;
 
 /// How a path below a service ends in a Compose file, and in `ServiceSpec`. A service's name may have dots itself.
-const ENDINGS: [(&str, &str); 10] = [
+const ENDINGS: [(&str, &str); 26] = [
     (".image", ".container.image"),
     (".volumes", ".container.mounts"),
     (".files", ".container.files"),
@@ -16,6 +16,22 @@ const ENDINGS: [(&str, &str); 10] = [
     (".deploy.placement.preferences", ".placement.spread"),
     (".x-wherry", ".failover"),
     (".x-wherry.lost_after", ".failover.lost_after_ms"),
+    (".x-wherry.scale", ".scale"),
+    (".x-wherry.scale.min", ".scale.min"),
+    (".x-wherry.scale.max", ".scale.max"),
+    (".x-wherry.scale.cpu", ".scale.cpu_millis"),
+    (".x-wherry.scale.requests", ".scale.requests"),
+    (".x-wherry.scale.idle", ".scale.idle_ms"),
+    (".x-wherry.scale.shrink_after", ".scale.shrink_after_ms"),
+    (".x-wherry.scale.metric", ".scale.metric"),
+    (".x-wherry.scale.metric.path", ".scale.metric.path"),
+    (".x-wherry.scale.metric.name", ".scale.metric.name"),
+    (".x-wherry.update", ".canary"),
+    (".x-wherry.update.canary.steps", ".canary.steps"),
+    (".x-wherry.update.canary.each", ".canary.each_ms"),
+    (".x-wherry.placement", ".affinity"),
+    (".x-wherry.placement.beside", ".affinity.beside"),
+    (".x-wherry.placement.away_from", ".affinity.away_from"),
 ];
 
 pub(super) const APPLY: &str = "ApplyProject";

@@ -60,6 +60,7 @@ use crate::artifacts::Artifacts;
 use crate::copies::Copier;
 use crate::engine::{Command, Outcome, State};
 use crate::forward::Forward;
+use crate::load::LoadControl;
 use crate::pki::certificates::AuthorityWatch;
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, Clock, ProposeError, RaftHandle, ReadError};
@@ -77,6 +78,7 @@ pub struct Api {
     switchboard: Switchboard,
     artifacts: Artifacts,
     copier: Copier,
+    load: LoadControl,
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
@@ -109,6 +111,7 @@ pub struct ApiContext {
     pub switchboard: Switchboard,
     pub artifacts: Artifacts,
     pub copier: Copier,
+    pub load: LoadControl,
     pub sealer: Arc<Sealer>,
     /// The cluster's certificate authority, once it exists.
     pub authority: AuthorityWatch,
@@ -125,7 +128,8 @@ pub struct ApiContext {
 
 impl Api {
     pub fn new(raft: RaftHandle, place: ServerSelf, around: ApiContext) -> Api {
-        let ApiContext { switchboard, artifacts, copier, sealer, authority, clock, trouble, forward, stop } = around;
+        let ApiContext { switchboard, artifacts, copier, load, sealer, authority, clock, trouble, forward, stop } =
+            around;
         let (state, views) = (raft.state(), views::Views::default());
         let audited_forwards = streams::AuditedForwards::default();
         Api {
@@ -135,6 +139,7 @@ impl Api {
             switchboard,
             artifacts,
             copier,
+            load,
             sealer,
             authority,
             clock,

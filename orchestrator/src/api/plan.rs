@@ -20,7 +20,7 @@ use crate::engine::model::SettingsChange;
 use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
 use crate::engine::plan::Planned;
-use crate::engine::preview::{Preview, Step, in_words, preview, project_of};
+use crate::engine::preview::{Preview, Step, concerns, in_words, preview, project_of};
 use crate::engine::{Command, Outcome, State};
 use crate::errors;
 
@@ -58,8 +58,11 @@ impl Api {
         }
         let foreseen = tokio::task::spawn_blocking(move || {
             let _turn = turn;
+            let is_restricted = by.is_some();
             let preview = preview(&state, by, before, command, &project, now, wall);
-            preview.map(|p| (response(&state, &p, &project), p.outcome)).map_err(|r| refusal::rejected(&r, APPLY))
+            preview
+                .map(|p| (response(&state, &p, &project, is_restricted), p.outcome))
+                .map_err(|r| refusal::rejected(&r, APPLY))
         });
         let (response, outcome) = foreseen.await.map_err(|e| errors::unexpected(&e))??;
         let mut apply = applied(outcome)?;
@@ -79,7 +82,7 @@ impl Api {
     }
 }
 
-fn response(state: &State, preview: &Preview, project: &ProjectName) -> v1::PlanProjectResponse {
+fn response(state: &State, preview: &Preview, project: &ProjectName, is_restricted: bool) -> v1::PlanProjectResponse {
     let mut response = v1::PlanProjectResponse {
         present_release: state.project(project).map_or(0, |p| p.release),
         revision: state.revision().0,
@@ -90,7 +93,7 @@ fn response(state: &State, preview: &Preview, project: &ProjectName) -> v1::Plan
         ..v1::PlanProjectResponse::default()
     };
     for (index, step) in preview.steps.iter().enumerate() {
-        let changes = changes(step, u32::try_from(index + 1).unwrap_or(u32::MAX), project);
+        let changes = changes(step, u32::try_from(index + 1).unwrap_or(u32::MAX), project, is_restricted);
         if index == 0 {
             response.changes.extend(changes);
         } else {
@@ -109,15 +112,17 @@ fn nodes(end: &State, project: &ProjectName) -> Vec<v1::PlannedNode> {
         .collect()
 }
 
-fn changes(step: &Step, number: u32, project: &ProjectName) -> Vec<v1::PlannedChange> {
+/// A token that is restricted to the project does not see the changes of other projects.
+fn changes(step: &Step, number: u32, project: &ProjectName, is_restricted: bool) -> Vec<v1::PlannedChange> {
     let change = |planned: &Planned| v1::PlannedChange {
         change: in_words(&step.from, &planned.change),
         kind: planned.reason.kind().to_owned(),
         reason: with_host_names(&step.from, planned.reason.to_string()),
         step: number,
-        elsewhere: project_of(&step.from, &planned.change).is_none_or(|p| p != *project),
+        elsewhere: !concerns(&step.from, planned, project),
     };
-    step.plan.changes.iter().map(change).collect()
+    let is_foreign = |planned: &Planned| project_of(&step.from, &planned.change).is_some_and(|p| p != *project);
+    step.plan.changes.iter().filter(|planned| !(is_restricted && is_foreign(planned))).map(change).collect()
 }
 
 fn unplaced(preview: &Preview, project: &ProjectName) -> Vec<v1::UnplacedSlot> {

@@ -1,4 +1,4 @@
-//! The gRPC service `Projects`: permissions, registry logins, stored secrets, and what ctl asks before it ships.
+//! The gRPC service `Projects`: permissions, quotas, registry logins, stored secrets, and what ctl asks before it ships.
 
 use proto::convert::parsed;
 use proto::id::{BlobDigest, ProjectName};
@@ -16,7 +16,7 @@ use super::refusal::{missing, wrong_field};
 use super::{Answer, Api};
 use crate::access::{CallContext, admit, admit_change};
 use crate::engine::Command;
-use crate::engine::model::{ArtifactKey, SettingsChange, StoredLogin};
+use crate::engine::model::{ArtifactKey, Quota, SettingsChange, StoredLogin};
 use crate::engine::state::SHIPPING;
 use crate::pki::salt::salted;
 
@@ -29,7 +29,7 @@ impl Projects for Api {
         let (asked, state) = (admit(request)?.project, self.present());
         let is_asked = |project: Option<&ProjectName>| asked.is_empty() || project.is_none_or(|p| p.as_str() == asked);
         let settings = state.all_settings().filter(|(project, _)| is_asked(*project));
-        let settings = settings.map(|(project, settings)| settings_view(project, settings)).collect();
+        let settings = settings.map(|(project, settings)| settings_view(&state, project, settings)).collect();
         Ok(Response::new(v1::GetSettingsResponse { settings, revision: state.revision().0 }))
     }
 
@@ -50,6 +50,14 @@ impl Projects for Api {
             grant: grants("grant", &request.grant)?,
             revoke: grants("revoke", &request.revoke)?,
         };
+        self.change_settings(&call, request.request, Some(project(&request.project)?), change).await
+    }
+
+    async fn set_quota(&self, request: Request<v1::SetQuotaRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        let v1::Quota { priority, replicas, cpu_millis, memory_bytes } =
+            request.quota.ok_or_else(|| missing("quota"))?;
+        let change = SettingsChange::Quota(Quota { priority, replicas, cpu_millis, memory_bytes });
         self.change_settings(&call, request.request, Some(project(&request.project)?), change).await
     }
 

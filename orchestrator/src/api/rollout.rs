@@ -1,4 +1,4 @@
-//! Rollout handlers: progress, history, and pause, resume and undo.
+//! Rollout handlers: progress, history, and what operators decide.
 
 use proto::cause::Cause;
 use proto::convert::{parsed, required};
@@ -14,6 +14,7 @@ use super::changes::{applied, invalid};
 use super::refusal::{both, missing};
 use super::spec::admit_undo;
 use crate::access::CallContext;
+use crate::engine::explain::canary;
 use crate::engine::explain::rollout::slots;
 use crate::engine::model::{Origin, Project, Release, Rollout, Service};
 use crate::engine::reconcile::SlotProgress;
@@ -31,6 +32,9 @@ impl Api {
             v1::RolloutAction::Pause => Ok(Steer::Pause),
             v1::RolloutAction::Resume => Ok(Steer::Resume),
             v1::RolloutAction::Undo => Ok(Steer::Undo { to: request.to_release }),
+            v1::RolloutAction::Promote => Ok(Steer::Promote { full: false }),
+            v1::RolloutAction::PromoteFull => Ok(Steer::Promote { full: true }),
+            v1::RolloutAction::Abort => Ok(Steer::Abort),
             v1::RolloutAction::Unspecified => Err(missing("action")),
         };
         let (service, how): (ServiceKey, _) = both(required("service", request.service).map_err(invalid), how)?;
@@ -139,6 +143,14 @@ pub(super) fn view(state: &State, service: &Service) -> Option<v1::Rollout> {
         failed_release: back.map_or(0, |b| b.of),
         restored_release: back.map_or(0, |b| b.to),
         log: back.map_or_else(first_log, |b| b.log.clone()),
+        canary: service.open_canary().map(|open| v1::Canary {
+            step: open.step + 1,
+            steps: open.spec.steps.len() as u32,
+            percent: open.percent,
+            summary: canary::summary(open),
+        }),
+        canary_results: rollout.canary.as_ref().map(|canary| canary.results.clone()).unwrap_or_default(),
+        awaits_promotion: canary::awaits_promotion(state, service),
         stop_first: state.stop_first(service).map(|why| why.to_string()).unwrap_or_default(),
     })
 }

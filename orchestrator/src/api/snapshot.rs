@@ -95,6 +95,12 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         unplaced: explain::unplaced(state, service),
         labels: service.spec.labels.clone().into_iter().collect(),
         rollout: super::rollout::view(state, service),
+        scaling: service.spec.scale.as_ref().map(|scale| v1::Scaling {
+            min: scale.min,
+            max: scale.max,
+            last_change: explain::scaling::last_change(service).map(|(_, what)| what.clone()).unwrap_or_default(),
+            limit: explain::scaling::limit(service).unwrap_or_default(),
+        }),
     }
 }
 
@@ -145,6 +151,8 @@ fn tasks(
 
 fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
     let explained = explain::task(state, task);
+    let canary_note =
+        service.open_canary().filter(|_| task.spec_hash == service.spec_hash).map(explain::canary::summary);
     v1::Task {
         id: task.id.0,
         service: Some((&task.service).into()),
@@ -163,7 +171,7 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
         status: Some((&task.status).into()),
         addresses: task.addresses.iter().map(ToString::to_string).collect(),
         state: explained.state.to_string(),
-        reason: explained.reason,
+        reason: canary_note.filter(|_| explained.reason.is_empty()).unwrap_or(explained.reason),
         created_at_unix_ms: task.created_at.0,
         moving: crate::engine::moves::cause(state, service, task).is_some(),
     }

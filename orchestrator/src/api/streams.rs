@@ -218,6 +218,7 @@ fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -
             (explained.state.as_str(), explained.reason)
         }
         None if service.spec.job.is_some() => ("a job", "name one of its runs".to_owned()),
+        None if service.is_asleep() => ("sleeping", format!("`ctl start {key}` wakes it")),
         None if service.spec.replicas == 0 && !service.is_global() => ("scaled to 0", String::new()),
         None => {
             let explained = explain::service(state, service);

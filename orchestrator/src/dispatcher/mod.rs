@@ -34,6 +34,7 @@ use crate::artifacts::Artifacts;
 use crate::engine::model::AuditNote;
 use crate::engine::{Command, Outcome, State};
 use crate::leader::LeaseEvent;
+use crate::load::LoadControl;
 use crate::pki::certificates::AuthorityWatch;
 use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
@@ -58,6 +59,7 @@ struct Inner {
     /// The endpoint table that each node has confirmed to be in effect.
     loaded: Mutex<BTreeMap<NodeId, Revision>>,
     leases: mpsc::UnboundedSender<LeaseEvent>,
+    load: LoadControl,
     switchboard: Switchboard,
     artifacts: Artifacts,
     sealer: Arc<Sealer>,
@@ -83,6 +85,7 @@ impl Dispatcher {
     pub fn new(
         raft: RaftHandle,
         leases: mpsc::UnboundedSender<LeaseEvent>,
+        load: LoadControl,
         artifacts: Artifacts,
         sealer: Arc<Sealer>,
         authority: AuthorityWatch,
@@ -98,6 +101,7 @@ impl Dispatcher {
                 projections,
                 loaded: Mutex::default(),
                 leases,
+                load,
                 switchboard: artifacts.switchboard().clone(),
                 artifacts,
                 sealer,

@@ -342,6 +342,15 @@ impl Session {
                 self.dispatcher.loaded().insert(self.node, Revision(revision));
                 return Ok(());
             }
+            FromAgent::Load(report) => {
+                let state = self.dispatcher.state.borrow().clone();
+                self.dispatcher.load.report(
+                    &state,
+                    self.node,
+                    report.try_into().map_err(|_| "a malformed load report")?,
+                );
+                return Ok(());
+            }
             FromAgent::Images(answers) => {
                 self.dispatcher.switchboard.answer_images(self.node, answers);
                 return Ok(());

@@ -210,6 +210,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let forward = Forward::new(raft.leadership(), peers.clone());
     let agreement = servers::Agreement::default();
     let copier = crate::copies::Copier::new(raft.clone(), switchboard.clone(), sealer.clone(), clock.clone());
+    let load = crate::load::LoadControl::new(raft.clone());
     let services = listeners::Services {
         api: Api::new(
             raft.clone(),
@@ -218,6 +219,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
                 switchboard: switchboard.clone(),
                 artifacts: artifacts.clone(),
                 copier: copier.clone(),
+                load: load.clone(),
                 sealer: sealer.clone(),
                 authority: authority.clone(),
                 clock: clock.clone(),
@@ -229,6 +231,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         dispatcher: Dispatcher::new(
             raft.clone(),
             lease_sender,
+            load.clone(),
             artifacts.clone(),
             sealer.clone(),
             authority.clone(),
@@ -256,6 +259,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(crate::artifacts::run(artifacts, stop.clone())),
         tokio::spawn(copier.run(stop.clone())),
+        tokio::spawn(load.run(stop.clone())),
         tokio::spawn(crate::jobs::run(raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(agreement.run(raft.clone(), peers.clone(), config.data_dir.clone(), stop.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),

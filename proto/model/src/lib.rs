@@ -20,6 +20,7 @@ pub mod inventory;
 pub mod join_token;
 pub mod label;
 pub mod limits;
+pub mod load;
 pub mod login;
 pub mod names;
 pub mod needs;

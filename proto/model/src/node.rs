@@ -27,6 +27,8 @@ pub const FEATURE_SERVER_HOST: &str = "server-host";
 pub const FEATURE_ENCRYPT: &str = "encrypt";
 /// Its gateway has a memory budget, and knows the other settings of version 0.3.0.
 pub const FEATURE_GATEWAY_BUDGET: &str = "gateway-budget";
+/// The node reports the load of services, wakes sleeping ones, and splits requests between versions.
+pub const FEATURE_LOAD: &str = "load";
 
 /// The host's kernel has no memory cgroup, so Docker ignores memory limits.
 pub const FEATURE_NO_MEMORY_CGROUP: &str = "no-memory-cgroup";

@@ -38,7 +38,8 @@ states! {
         RolloutStuck = "rollout-stuck", OutOfMemory = "out-of-memory", CrashLoop = "crash-loop",
         NoReadyTask = "no-ready-task", ReplicasMissing = "replicas-missing", PortClosed = "port-closed",
         PortTaken = "port-taken", Test = "test", JobFailed = "job-failed", JobSkipped = "job-skipped",
-        JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed"
+        JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed",
+        ScaleLimit = "scale-limit"
     }
     /// Of one run of a job. `Skipped`: an earlier run was active. `Missed`: no server led at its time. `Lost`: its node
     /// was lost, so its outcome is unknown.
@@ -59,7 +60,7 @@ states! {
     ServiceState {
         Failed = "failed", Degraded = "degraded", Paused = "paused", RollingBack = "rolling-back",
         Deleting = "deleting", Updating = "updating", Waiting = "waiting", Starting = "starting",
-        Stopping = "stopping", Running = "running", Stopped = "stopped", Complete = "complete"
+        Stopping = "stopping", Running = "running", Sleeping = "sleeping", Stopped = "stopped", Complete = "complete"
     }
     /// A task's phase, health and node, summed up.
     TaskState {

@@ -2,6 +2,7 @@
 //!
 //! A package of its own, so that the proxy builds without gRPC. Does no I/O.
 
+pub mod answers;
 mod entrypoints;
 mod footprint;
 mod middleware;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use super::load::{policy_from, policy_to};
 use super::spec::{aliases_from, aliases_to, links_from};
 use super::{ConvertError, hex_id, list_from, list_to, or_default, parsed_list, required, texts};
 use crate::endpoint::{
@@ -42,6 +43,7 @@ mirror!(ServiceNetwork {
     on_lost_nodes: texts,
     fixed_addresses: via(addresses_to, addresses_from),
     names_since: same,
+    load: via(policy_to, policy_from),
 });
 
 fn addresses_to(addresses: &BTreeMap<String, Ipv4Addr>) -> BTreeMap<String, String> {

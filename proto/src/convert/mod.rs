@@ -57,6 +57,7 @@ mod assignment;
 mod container;
 mod endpoint;
 mod inventory;
+mod load;
 mod node;
 mod route;
 mod schedules;

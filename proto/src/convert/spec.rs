@@ -9,10 +9,10 @@ use super::{ConvertError, parsed, port, required, texts};
 use crate::id::ServiceName;
 use crate::limits::DRAIN_DEFAULT_MS;
 use crate::spec::{
-    Connectivity, Constraint, ContainerSpec, Dependency, DependencyCondition, EndpointMode, ExposedPort, Failover,
-    FailureAction, HealthCheck, HealthSpec, NetworkAttachment, OnLost, PlacementSpec, PortMode, PortRange, PortSpec,
-    Probe, ProjectSpec, Protocol, Reservations, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdateSpec,
-    VolumeSpec,
+    Affinity, Connectivity, Constraint, ContainerSpec, Dependency, DependencyCondition, EndpointMode, ExposedPort,
+    Failover, FailureAction, HealthCheck, HealthSpec, NetworkAttachment, OnLost, PlacementSpec, PortMode, PortRange,
+    PortSpec, Probe, ProjectSpec, Protocol, Reservations, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder,
+    UpdateSpec, VolumeSpec,
 };
 use crate::v1;
 
@@ -50,6 +50,9 @@ mirror!(ServiceSpec {
     connectivity: message_if,
     routes: list,
     job: message_if,
+    scale: message_if,
+    canary: message_if,
+    affinity: part,
     ; replica_count
 });
 mirror!(Failover { on_lost: word_if, lost_after_ms: same });
@@ -65,6 +68,7 @@ mirror!(UpdateSpec {
     deadline_ms: same,
 });
 mirror!(PlacementSpec { constraints: list, spread: same, max_per_node: same });
+mirror!(Affinity { beside: texts, away_from: texts });
 mirror!(Constraint { attribute: same, equal: same, value: same });
 mirror!(Reservations { cpu_millis: same, memory_bytes: same });
 mirror!(PortSpec {

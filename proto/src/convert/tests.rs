@@ -123,6 +123,13 @@ fn table() -> EndpointTable {
             internal: true,
             borrowed: true,
             expects_endpoint: true,
+            load: Some(std::sync::Arc::new(crate::load::LoadPolicy {
+                measures_cpu: true,
+                metric: crate::spec::samples::scale().metric,
+                can_sleep: true,
+                is_asleep: true,
+                split: Some(crate::load::TrafficSplit { round: 3, percent: 10, new_tasks: [TaskId(4)].into() }),
+            })),
             on_lost_nodes: vec![[10, 210, 2, 7].into()],
             fixed_addresses: Default::default(),
             names_since: [("www@proxy".to_owned(), 7)].into(),

@@ -21,6 +21,7 @@ impl World {
             ["recovery", ref rest @ ..] => return self.obey_about_recovery(rest),
             ["alerts", ref rest @ ..] => return self.obey_about_alerts(rest),
             ["jobs" | "copies", ..] => return self.obey_about_schedules(words),
+            ["load" | "split" | "promote" | "abort" | "quota", ..] => return self.obey_about_load(words),
             ["trouble", ref rest @ ..] => return self.obey_about_troubles(rest),
             ["undo-project", name] => Command::UndoProject { project: parse(name)?, to: None },
             ["forecast", name] => return self.forecast(name),

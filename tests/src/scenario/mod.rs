@@ -1,17 +1,19 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules` and `alerts`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules`, `load` and `alerts`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
 mod alerts;
 mod data;
 mod hosts;
+mod load;
 mod recovery;
 mod schedules;
 mod show;
 mod spec;
 
 use orchestrator::engine::command::{Command, Stamped};
+use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::{LifecycleAction, Ranges, RunOptions};
 use orchestrator::engine::plan::Plan;
 use orchestrator::engine::reconcile::{Worklist, reconcile_listed};
@@ -62,6 +64,7 @@ struct World {
     state: State,
     leases: Leases,
     work: Worklist,
+    observer: Observer,
     now: Time,
     nodes: BTreeMap<String, NodeId>,
     sequence: u64,
@@ -79,6 +82,7 @@ impl World {
         let mut world = World {
             state: State::empty(),
             leases: Leases::default(),
+            observer: Observer::default(),
             work: Worklist::new(&State::empty()),
             now: Time(1_000),
             nodes: BTreeMap::new(),
@@ -442,6 +446,7 @@ impl World {
     /// Another server leads from now on: it has heard nobody yet.
     fn elected(&mut self) -> Done {
         self.leases = Leases::new_term(&self.state, self.now);
+        self.observer = Observer::default();
         Ok(())
     }
 

@@ -91,7 +91,8 @@ impl World {
 
     pub(super) fn why(&mut self, name: &str) -> Done {
         let (key, slot) = key(name)?;
-        let answer = explain::why(&self.state, &key, slot, Wall(self.now.0)).ok_or("no such service")?;
+        let mut answer = explain::why(&self.state, &key, slot, Wall(self.now.0)).ok_or("no such service")?;
+        answer.detail.extend(self.observer.describe(&self.state, &key, self.now));
         self.explained(answer)
     }
 

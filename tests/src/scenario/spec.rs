@@ -1,9 +1,9 @@
 //! A service in a script: `web image=app:1 replicas=2 needs=db:healthy`.
 
 use proto::spec::{
-    Concurrency, Constraint, ContainerSpec, Cron, Dependency, DependencyCondition, FailureAction, HealthCheck,
-    HealthSpec, JobSchedule, JobSpec, Mount, MountSource, PortMode, PortSpec, Probe, Protocol, RestartPolicy,
-    ServiceMode, ServiceSpec, UpdateOrder,
+    CanarySpec, Concurrency, Constraint, ContainerSpec, Cron, Dependency, DependencyCondition, FailureAction,
+    HealthCheck, HealthSpec, JobSchedule, JobSpec, Mount, MountSource, PortMode, PortSpec, Probe, Protocol,
+    RestartPolicy, ScaleMetric, ScaleSpec, ServiceMode, ServiceSpec, UpdateOrder,
 };
 use std::sync::Arc;
 
@@ -47,6 +47,11 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "back-order" if value == "stop-first" => spec.rollback.order = Some(UpdateOrder::StopFirst),
             "on-lost" => spec.failover.on_lost = serde_json::from_value(value.into()).map_err(|e| e.to_string())?,
             "lost-after" => spec.failover.lost_after_ms = Some(ms(value)?),
+            "scale" => spec.scale = Some(scale(value)?),
+            "canary" => spec.canary = Some(canary(value)?),
+            "beside" => spec.affinity.beside.push(parse(value)?),
+            "away-from" => spec.affinity.away_from.push(parse(value)?),
+            "cpu-limit" => container.limits.cpu_millis = Some(parse(value)?),
             "drain" => spec.drain_ms = ms(value)?,
             "check" => spec.health = HealthSpec::Check(check(ms(value)?)),
             "privileged" => container.isolation.privileged = parse(value)?,
@@ -158,4 +163,26 @@ fn job(text: &str) -> Result<JobSpec, String> {
     }
     job.schedules.extend((words[0] != "manual").then_some(schedule));
     Ok(job)
+}
+
+/// `MIN-MAX[,cpu:MILLIS][,requests:N][,metric:N]`.
+fn scale(text: &str) -> Result<ScaleSpec, String> {
+    let mut scale = ScaleSpec::default();
+    for word in text.split(',') {
+        match word.split_once([':', '-']).ok_or("MIN-MAX or KIND:TARGET")? {
+            ("cpu", target) => scale.cpu_millis = Some(parse(target)?),
+            ("requests", target) => scale.requests = Some(parse(target)?),
+            ("metric", n) => {
+                scale.metric = Some(ScaleMetric { port: 80, path: "/".into(), name: None, target: parse(n)? })
+            }
+            (min, max) => (scale.min, scale.max) = (parse(min)?, parse(max)?),
+        }
+    }
+    Ok(scale)
+}
+
+/// `PERCENT,...[,manual]`, of one minute each.
+fn canary(text: &str) -> Result<CanarySpec, String> {
+    let steps = text.trim_end_matches(",manual").split(',').map(parse).collect::<Result<_, _>>()?;
+    Ok(CanarySpec { steps, each_ms: 60_000, manual: text.ends_with(",manual") })
 }

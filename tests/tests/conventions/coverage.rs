@@ -68,6 +68,11 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("StoppedBefore", Reason::StoppedBefore),
         ("NeverMade", Reason::NeverMade),
         ("ContainerGone", Reason::ContainerGone),
+        ("Preempted", Reason::Preempted { by: "shop/web".parse().expect("a key") }),
+        (
+            "AffinityBroken",
+            Reason::AffinityBroken { because: "it must be beside `web`, which does not run there".to_owned() },
+        ),
     ]
 }
 

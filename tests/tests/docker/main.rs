@@ -29,6 +29,7 @@ mod ports;
 mod refusals;
 mod restarts;
 mod runtime;
+mod scaling;
 mod servers_gone;
 mod shipping;
 mod shop;

@@ -59,7 +59,11 @@ impl Server {
                 eprintln!("{conditions:?}");
                 Vec::new()
             }
-            Said::Fingerprint(_) | Said::Images(_) | Said::LoadedEndpoints(_) | Said::RenewLeases(_) => Vec::new(),
+            Said::Fingerprint(_)
+            | Said::Images(_)
+            | Said::Load(_)
+            | Said::LoadedEndpoints(_)
+            | Said::RenewLeases(_) => Vec::new(),
         }
     }
 }

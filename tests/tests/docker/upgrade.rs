@@ -20,8 +20,8 @@ fn shop(dev: &Dev) -> (String, String) {
     // The default mode of secrets has changed since the first release, which replaces containers at the next apply.
     let manifest = to.join("compose.yaml");
     let text = std::fs::read_to_string(&manifest).expect("just copied");
-    // The first release has no gateway.
-    let text = text.replace("x-wherry: {http:", "# x-wherry: {http:");
+    // The first release has neither a gateway nor autoscaling.
+    let text = text.replace("x-wherry: {", "# x-wherry: {");
     std::fs::write(&manifest, text.replace("- payment_key", "- {source: payment_key, mode: 0444}")).expect("writable");
     (project, manifest.display().to_string())
 }

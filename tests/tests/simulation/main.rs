@@ -8,5 +8,6 @@ mod jobs_sim;
 mod keys;
 mod manifests;
 mod plan_is_apply;
+mod scaling_sim;
 mod scenarios;
 mod sim;

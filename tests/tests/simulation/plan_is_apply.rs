@@ -2,7 +2,7 @@
 //!
 //! Random clusters, random specs; agents report one thing at a time in any order, as far as this test is concerned.
 
-use orchestrator::engine::model::Ranges;
+use orchestrator::engine::model::{Quota, Ranges, SettingsChange};
 use orchestrator::engine::preview::{Preview, preview};
 use orchestrator::engine::{Command, Leases, Outcome, STATE_VERSION, Stamped, State, apply, next_deadline, reconcile};
 use proptest::prelude::*;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const ROUNDS_MAX: usize = 5_000;
 
 /// A service in numbers, so that proptest can shrink it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 struct Part {
     image: u8,
     replicas: u32,
@@ -207,6 +207,20 @@ fn what_follows_later_is_not_told_as_what_happens_at_once() {
     assert!(plan.is_empty(), "the case of this test: nothing happens at once, but {plan}");
     assert!(foreseen.steps[0].plan.is_empty(), "told at once: {}", foreseen.steps[0].plan);
     assert!(foreseen.steps.len() > 1, "something follows later");
+}
+
+#[test]
+fn a_plan_counts_on_the_capacity_that_another_project_yields() {
+    let shop = project(&[Part { replicas: 1, cpu_millis: 3_000, ..Part::default() }]);
+    let mut cluster = Cluster::new(&[4_000]);
+    cluster.command(put(ProjectSpec { name: "staging".parse().expect("a name"), ..shop.clone() }, false));
+    cluster.live(0, ROUNDS_MAX);
+    assert_eq!(foresee(&cluster, put(shop.clone(), false)).expect("accepted").unplaced.len(), 1);
+    let change = SettingsChange::Quota(Quota { priority: 1, ..Quota::default() });
+    cluster.command(Command::ChangeSettings { project: Some(shop.name.clone()), change });
+    let end = foresee(&cluster, put(shop, false)).expect("accepted").end;
+    let wanted: Vec<_> = end.tasks().filter(|task| task.is_wanted()).map(|task| task.service.to_string()).collect();
+    assert_eq!(wanted, ["shop/a"]);
 }
 
 proptest! {

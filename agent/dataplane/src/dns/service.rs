@@ -38,6 +38,10 @@ pub struct Service {
     pub(super) is_internal: bool,
     /// An update is replacing a task of it on this node, so clients should wait longer for an endpoint.
     pub is_changing: bool,
+    /// It may be asleep or waking, so clients should wait longer still.
+    pub may_be_waking: bool,
+    /// Ready tasks that get requests only through the gateway, during a canary update.
+    pub gateway_only: Vec<IpAddr>,
     /// Tasks that run but are not ready: on this node, and on others.
     unready: [Vec<IpAddr>; 2],
     /// Tasks on nodes whose agent is silent: the last resort for clients, since they may still run.
@@ -116,6 +120,7 @@ impl Service {
             ports: from.ports.clone(),
             vip: vip.map(|address| Addresses { v4: vec![address], v6: Vec::new() }),
             is_internal: from.network.internal,
+            may_be_waking: from.network.expects_endpoint && from.network.load.as_ref().is_some_and(|p| p.can_sleep),
             networks: from.network.names().map(str::to_owned).collect(),
             lost: from.network.on_lost_nodes.iter().copied().map(IpAddr::V4).collect(),
             ..Service::default()

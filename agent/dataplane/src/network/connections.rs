@@ -43,19 +43,25 @@ pub(super) fn socket_table(pid: i64, protocol: &str) -> String {
 }
 
 fn lists_clients(table: &str) -> bool {
+    clients_in(table).next().is_some()
+}
+
+/// The address and port of each client that `has_clients` counts, as the kernel writes them. It blocks.
+pub fn clients(pid: i64) -> BTreeSet<String> {
+    clients_in(&(socket_table(pid, "tcp") + &socket_table(pid, "tcp6"))).map(str::to_owned).collect()
+}
+
+fn clients_in(table: &str) -> impl Iterator<Item = &str> {
     let sockets = table.lines().filter_map(|line| {
         let mut columns = line.split_ascii_whitespace().skip(1);
-        Some((columns.next()?.split_once(':')?, columns.next()?.split_once(':')?.0, columns.next()?))
+        Some((columns.next()?.split_once(':')?, columns.next()?, columns.next()?))
     });
-    let (mut listening, mut connected) = (BTreeSet::new(), BTreeSet::new());
-    for ((address, port), peer, state) in sockets {
-        match state {
-            LISTEN => listening.insert(port),
-            ESTABLISHED | SYN_RECEIVED | CLOSE_WAIT if peer != address => connected.insert(port),
-            _ => false,
-        };
-    }
-    !listening.is_disjoint(&connected)
+    let listening: BTreeSet<&str> =
+        sockets.clone().filter(|(.., state)| *state == LISTEN).map(|(own, ..)| own.1).collect();
+    sockets.filter_map(move |((address, port), peer, state)| {
+        let is_open = matches!(state, ESTABLISHED | SYN_RECEIVED | CLOSE_WAIT);
+        (is_open && listening.contains(port) && !peer.starts_with(address)).then_some(peer)
+    })
 }
 
 #[cfg(test)]

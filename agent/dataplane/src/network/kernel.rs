@@ -115,6 +115,7 @@ impl Kernel {
         }
         let lost_endpoint = self.elements.update(plan, zone, tunnels);
         let mut wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
+        super::dial_log::add_rules(&mut wanted[0], plan, zone);
         if *HAS_TIMEOUTS {
             expire_closed_connections(&mut wanted[0]);
             keep_udp_clients(&mut wanted[0], plan);

@@ -6,6 +6,7 @@
 
 pub mod connections;
 mod conntrack;
+pub mod dial_log;
 pub mod forwarder;
 pub mod kernel;
 pub mod namespace;

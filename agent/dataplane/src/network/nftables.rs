@@ -63,6 +63,10 @@ impl Table {
         self.sets.insert(name.to_owned(), Set { kind, elements });
     }
 
+    pub(super) fn has_set(&self, name: &str) -> bool {
+        self.sets.contains_key(name)
+    }
+
     /// `rules` has one rule a line.
     pub(super) fn chain(&mut self, name: &str, hook: Option<&'static str>, rules: &str) {
         let rules = rules.lines().map(str::trim).filter(|rule| !rule.is_empty()).map(str::to_owned).collect();

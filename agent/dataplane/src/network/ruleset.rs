@@ -207,19 +207,23 @@ impl<'a> Policy<'a> {
 
     /// Adds a set for each network, and a chain for each combination of networks that a local task has.
     fn write(&self, table: &mut Table, otherwise: &str) {
-        let set_name = |network: &str| format!("network_{}", short_hash(&network));
         table.elements("separated", "ipv4_addr", self.separated.clone());
         for (network, members) in &self.members {
-            table.elements(&set_name(network), "ipv4_addr", members.clone());
+            table.elements(&network_set(network), "ipv4_addr", members.clone());
         }
         for networks in self.local.values() {
             let accept = |network: &&str| match *network {
                 OPEN_NETWORK => "ip saddr != @separated accept\n".to_owned(),
-                network => format!("ip saddr @{} accept\n", set_name(network)),
+                network => format!("ip saddr @{} accept\n", network_set(network)),
             };
             table.chain(&ingress_chain(networks), None, &(networks.iter().map(accept).collect::<String>() + otherwise));
         }
     }
+}
+
+/// The set of the tasks on a network. It exists only if a local task is among them.
+pub(super) fn network_set(network: &str) -> String {
+    format!("network_{}", short_hash(&network))
 }
 
 fn ingress_chain(networks: &[&str]) -> String {

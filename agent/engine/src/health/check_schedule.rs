@@ -15,6 +15,9 @@ use proto_model::spec::{HealthCheck, Probe};
 const PAUSE_MIN_MS: u64 = 10;
 /// Early checks back off during a slow start: the pause is at least the container's age divided by this.
 const START_PARTS: u64 = 10;
+/// A check over the network starts no process, so for the first seconds it can notice readiness almost at once.
+const QUICK_PAUSE_MS: u64 = 50;
+const QUICK_UNTIL_MS: u64 = 10_000;
 /// Delay before the first exec check. Run too early as root, it can create files that the application then cannot read
 /// (RabbitMQ's cookie). By this age images have dropped root, and the check can use the application's user. A
 /// `start_interval` below `SHORT_INTERVAL_MS` skips the delay.
@@ -75,6 +78,9 @@ impl CheckSchedule {
         let due = self.counts_from_ms.saturating_sub(age_ms);
         let early = match age_ms {
             _ if ever_passed => check.interval_ms,
+            ..QUICK_UNTIL_MS if !matches!(check.probe, Probe::Exec { .. }) => {
+                check.start_interval_ms.min(QUICK_PAUSE_MS)
+            }
             age if age < check.start_period_ms => check.start_interval_ms,
             age => check.start_interval_ms.max(age / START_PARTS),
         };
@@ -159,7 +165,7 @@ mod tests {
         let listens = |age| (2_000..3_100).contains(&age) || age >= 3_500;
         assert_eq!(verdict(&check(30, 3, 0), listens), (Health::Healthy, 4_500));
         let tcp = HealthCheck { probe: Probe::Tcp { port: 5432 }, ..check(30, 3, 0) };
-        assert_eq!(verdict(&tcp, |age| age >= 3_500), (Health::Healthy, 4_500), "from outside nobody else answers");
+        assert_eq!(verdict(&tcp, |age| age >= 3_500), (Health::Healthy, 4_000), "from outside nobody else answers");
     }
 
     #[test]
@@ -170,6 +176,14 @@ mod tests {
         assert_eq!(pace.pause_ms(&check, true, 5), 5_000);
         assert_eq!(pace.ended(&check, 5_005, 5_010, false), Some(true));
         assert_eq!(pace.pause_ms(&check, true, 5_010), 5_000);
+    }
+
+    #[test]
+    fn a_check_over_the_network_notices_readiness_within_100_ms() {
+        let tcp = HealthCheck { probe: Probe::Tcp { port: 80 }, ..check(30, 3, 0) };
+        for listens_at in [400, 1_400, 9_400] {
+            assert_eq!(verdict(&tcp, |age| age >= listens_at), (Health::Healthy, listens_at + 100));
+        }
     }
 
     #[test]

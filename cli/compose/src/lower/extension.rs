@@ -8,6 +8,14 @@ use super::keys;
 use crate::context::{Context, Field, Fields};
 use crate::tree::shorten;
 
+/// Keys that users expect here, and where their settings are.
+const MISPLACED: [(&str, &str); 4] = [
+    ("autoscale", "did you mean `scale`?"),
+    ("blue_green", "write it under `x-wherry.update`"),
+    ("canary", "write it under `x-wherry.update`"),
+    ("priority", "an admin sets it with `ctl quota set PROJECT --priority N`"),
+];
+
 #[derive(Default)]
 pub struct Extension<'a> {
     pub health: Option<Field<'a>>,
@@ -16,6 +24,8 @@ pub struct Extension<'a> {
     pub drain: Option<Field<'a>>,
     /// Rollout settings in addition to `update_config`.
     pub update: Option<Field<'a>>,
+    pub scale: Option<Field<'a>>,
+    pub placement: Option<Field<'a>>,
     pub failover: Failover,
     pub ignores_scheduler_labels: bool,
     pub shared_storage: Option<Field<'a>>,
@@ -29,10 +39,17 @@ pub fn extension<'a>(cx: &mut Context<'_>, service: &mut Fields<'a>) -> Extensio
         http: keys.take("http"),
         drain: keys.take("drain"),
         update: keys.take("update"),
+        scale: keys.take("scale"),
+        placement: keys.take("placement"),
         shared_storage: keys.take("shared_storage"),
         failover: failover(cx, &mut keys),
         ignores_scheduler_labels: keys.take("scheduler_labels").and_then(|f| cx.boolean(&f)) == Some(false),
     };
+    for (key, hint) in MISPLACED {
+        if let Some(field) = keys.take(key) {
+            cx.problem(field.at, format!("unknown key `{}`", field.path), hint);
+        }
+    }
     keys.finish(cx, keys::X_WHERRY);
     extension
 }

@@ -28,6 +28,7 @@ mod pre_start;
 pub mod proxy_labels;
 mod restart;
 mod routes;
+mod scaling;
 mod scheduler_labels;
 mod service;
 mod triggers;
@@ -130,6 +131,7 @@ fn lower_sections(
     let spec =
         ProjectSpec { name: project?.clone(), services, volumes, networks, directories: BTreeMap::new(), copies };
     copies::check(cx, sections.volumes.as_ref(), &spec);
+    scaling::check(cx, sections.services.as_ref(), &spec);
     Some((spec, blobs, builds))
 }
 

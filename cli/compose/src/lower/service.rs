@@ -14,7 +14,8 @@ use super::super::tree::{Mark, Node, Value};
 use super::model::Service;
 use super::{
     Declared, blobs, build, depends, deploy, environment, extension, health, hooks, images, is_docker_name, isolation,
-    kernel, keys, naming, network_mode, networks, ports, pre_start, restart, routes, update, volumes, volumes_from,
+    kernel, keys, naming, network_mode, networks, ports, pre_start, restart, routes, scaling, update, volumes,
+    volumes_from,
 };
 use crate::context::{Context, Field, Fields};
 
@@ -45,6 +46,10 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
     let own = extension::extension(cx, &mut keys);
     if let Some(field) = &own.update {
         update::own(cx, field, &mut deploy.updates);
+    }
+    let scale = own.scale.and_then(|field| scaling::scale(cx, &field));
+    if let Some(scale) = scale.as_ref().filter(|_| deploy.replicas == 1) {
+        deploy.replicas = scale.min.max(1);
     }
     let drain_ms = own.drain.and_then(|f| cx.duration_ms(&f));
     let depends_on = depends::depends_on(cx, &mut keys, declared);
@@ -80,6 +85,9 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         shared_storage: Default::default(),
         routes: Vec::new(),
         job: None,
+        scale,
+        canary: deploy.updates.canary,
+        affinity: own.placement.map(|field| scaling::affinity(cx, &field, declared)).unwrap_or_default(),
         links: naming::links(cx, &mut keys, declared, &mut linked),
         connectivity: Some(Connectivity { endpoint_mode: deploy.endpoint_mode, networks: joined.settings }),
         networks: joined.names.keys().cloned().collect(),

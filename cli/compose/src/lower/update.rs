@@ -3,7 +3,7 @@
 //! Called by `deploy` and `service`.
 
 use proto_model::limits::REPLICAS_MAX;
-use proto_model::spec::{Collision, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec};
+use proto_model::spec::{CanarySpec, Collision, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec};
 
 use super::super::tree::Mark;
 use crate::context::{Context, Field, Fields};
@@ -13,6 +13,7 @@ use crate::context::{Context, Field, Fields};
 pub struct Updates {
     pub update: UpdateSpec,
     pub rollback: UpdateSpec,
+    pub canary: Option<CanarySpec>,
     /// Where `order: start-first` is written.
     pub start_first_at: Option<Mark>,
 }
@@ -101,13 +102,14 @@ fn order(cx: &mut Context<'_>, field: &Field<'_>) -> Option<UpdateOrder> {
     }
 }
 
-/// Parses `x-wherry.update.deadline`, which applies to both updates and rollbacks.
+/// Parses `x-wherry.update`. Its `deadline` applies to both updates and rollbacks.
 pub fn own(cx: &mut Context<'_>, field: &Field<'_>, updates: &mut Updates) {
     let Some(mut keys) = cx.map(field) else { return };
     if let Some(ms) = keys.take("deadline").and_then(|f| cx.duration_ms(&f)) {
         updates.update.deadline_ms = ms;
         updates.rollback.deadline_ms = ms;
     }
+    updates.canary = super::scaling::canary(cx, &mut keys);
     keys.finish(cx, &[]);
 }
 

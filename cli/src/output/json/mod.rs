@@ -4,8 +4,10 @@
 //! Times are RFC 3339 in UTC and omitted if unknown; a duration's name ends in its unit.
 
 mod plan;
+mod rollout;
 mod schedules;
 pub use plan::Plan;
+pub use rollout::Rollout;
 pub use schedules::{CopyStatus, Cron, Job, Run};
 
 use std::collections::BTreeMap;
@@ -61,41 +63,16 @@ pub struct Service {
     rollout: Option<Rollout>,
     pub address: Option<String>,
     pub networks: Vec<String>,
-}
-
-/// A service's most recent rollout.
-#[derive(Debug, Clone, Serialize)]
-pub struct Rollout {
-    name: String,
-    state: String,
-    cause: String,
-    release: u64,
-    /// The release to roll back to on failure.
     #[serde(skip_serializing_if = "Option::is_none")]
-    from_release: Option<u64>,
-    /// In a rollback, the release that failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failed_release: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    restored_release: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    began_at: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ended_at: Option<String>,
-    slots: Vec<RolloutSlot>,
-    log: Vec<String>,
-    /// Why old containers stop before new ones start; empty for start-first.
-    stop_first: String,
+    scaling: Option<Scaling>,
 }
 
 #[derive(Debug, Clone, Serialize)]
-pub struct RolloutSlot {
-    slot: u32,
-    state: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    cause: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    log: Vec<String>,
+struct Scaling {
+    min: u32,
+    max: u32,
+    last_change: String,
+    limit: String,
 }
 
 /// One entry in a service's release history.
@@ -306,32 +283,12 @@ impl From<&v1::Service> for Service {
             created_at: rfc3339(s.created_at_unix_ms),
             uid: s.uid.clone(),
             rollout: s.rollout.as_ref().map(|r| Rollout::new(s, r)),
-        }
-    }
-}
-
-impl Rollout {
-    pub fn new(service: &v1::Service, r: &v1::Rollout) -> Rollout {
-        let written = |release: u64| (release > 0).then_some(release);
-        let slot = |s: &v1::RolloutSlot| RolloutSlot {
-            slot: s.slot,
-            state: s.state.clone(),
-            cause: s.cause.clone(),
-            log: s.log.clone(),
-        };
-        Rollout {
-            name: full(&service.key.clone().unwrap_or_default()),
-            state: r.state.clone(),
-            cause: r.cause.clone(),
-            release: r.release,
-            from_release: written(r.from_release),
-            failed_release: written(r.failed_release),
-            restored_release: written(r.restored_release),
-            began_at: rfc3339(r.began_at_unix_ms),
-            ended_at: r.ended_at_unix_ms.and_then(rfc3339),
-            slots: r.slots.iter().map(slot).collect(),
-            log: r.log.clone(),
-            stop_first: r.stop_first.clone(),
+            scaling: s.scaling.clone().map(|v1::Scaling { min, max, last_change, limit }| Scaling {
+                min,
+                max,
+                last_change,
+                limit,
+            }),
         }
     }
 }

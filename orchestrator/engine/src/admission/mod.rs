@@ -8,6 +8,7 @@ pub(crate) mod failover;
 pub(crate) mod fixed_addresses;
 pub(crate) mod forward_auth;
 pub mod labels;
+pub mod quota;
 pub(crate) mod recovered_volumes;
 mod reserved_ports;
 pub(crate) mod routes;
@@ -16,7 +17,9 @@ pub(crate) mod service_addresses;
 use proto_model::endpoint::OPEN_NETWORK;
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::limits::{REPLICAS_MAX, SERVICES_PER_PROJECT_MAX};
-use proto_model::spec::{MountSource, PortMode, PortSpec, ProjectSpec, Protocol, ServiceMode, ServiceSpec};
+use proto_model::spec::{
+    MountSource, PortMode, PortSpec, ProjectSpec, Protocol, ServiceMode, ServiceSpec, scaling_problems,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::outcome::FieldProblem;
@@ -36,6 +39,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     for (name, service) in &spec.services {
         admit_service(state, spec, name, service, &mut problems);
     }
+    problems.extend(scaling_problems(spec).iter().map(|found| problem(&found.field(), &found.message, &found.hint)));
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);
     ports(state, spec, &mut problems);

@@ -241,6 +241,7 @@ fn what(command: &Command) -> Option<What> {
         | Command::SettleImage { .. }
         | Command::ChangeArtifact { .. }
         | Command::StepJobs { .. }
+        | Command::StepLoad { .. }
         | Command::ApplyPlan { .. }
         | Command::FoundAuthority { .. } => None,
     }
@@ -258,6 +259,9 @@ fn steered(how: Steer) -> String {
     match how {
         Steer::Pause => "pause".to_owned(),
         Steer::Resume => "resume".to_owned(),
+        Steer::Promote { full: false } => "promote".to_owned(),
+        Steer::Promote { full: true } => "promote fully".to_owned(),
+        Steer::Abort => "abort".to_owned(),
         Steer::Undo { to: None } => "undo".to_owned(),
         Steer::Undo { to: Some(release) } => format!("undo to release {release}"),
     }

@@ -31,7 +31,10 @@ pub(super) fn change(state: &mut State, name: &ProjectName, services: &Names, ac
     match action {
         LifecycleAction::Stop => switch(state, name, &named, Lifecycle::Stopped, unchanged),
         LifecycleAction::Start => {
-            let outcome = start_with_dependencies(state, name, named.clone(), unchanged);
+            let mut outcome = start_with_dependencies(state, name, named.clone(), unchanged);
+            for woken in named.iter().filter(|service| super::scaling::wake(state, &key(name, service))) {
+                note_update(&mut outcome, woken);
+            }
             start_containers(state, name, &named, outcome)
         }
         LifecycleAction::Restart => {

@@ -7,6 +7,8 @@ mod artifact;
 mod audit;
 mod author;
 mod backup_targets;
+mod canary;
+mod canary_start;
 mod conditions;
 mod console;
 #[cfg(test)]
@@ -39,6 +41,7 @@ mod request;
 mod restricted;
 mod rollout;
 mod rollout_start;
+mod scaling;
 mod sealing;
 #[cfg(test)]
 mod sealing_tests;
@@ -46,6 +49,7 @@ mod server;
 #[cfg(test)]
 mod shipping_tests;
 mod status;
+mod steer;
 mod undo;
 mod volume;
 #[cfg(test)]
@@ -144,7 +148,8 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             jobs::run(state, service, name, options)
         }
         Command::Run { service, name, options } => one_off::run(state, service, name, options),
-        Command::SteerRollout { service, how } => rollout::steer(state, service, *how),
+        Command::SteerRollout { service, how } => steer::by_operator(state, service, *how),
+        Command::StepLoad { steps } => steer::by_load(state, steps),
         Command::UndoProject { project, to } => undo::project(state, project, *to),
         Command::ChangeAlerts { change } => alerts::change(state, change),
         Command::ChangeConsole { change } => console::change(state, change),

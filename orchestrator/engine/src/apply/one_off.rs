@@ -30,6 +30,9 @@ pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, option
         let hint = "remove some with `ctl delete service`, and use `ctl run --rm`".to_owned();
         return refused(of, &format!("the project has {ONE_OFFS_MAX} one-off containers already"), hint);
     }
+    if let Some(problem) = crate::admission::quota::admit_one_off(state, &original) {
+        return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
+    }
     create(state, key, &original, spec(&original.spec, options), options.keep_ms);
     done(state, true)
 }
@@ -60,6 +63,7 @@ pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spe
         modified: state.revision,
         address: None,
         names_since: is_dated.then(BTreeMap::new),
+        scaling: None,
     };
     state.record(key.to_string(), "service-created", format!("runs once, like {}", original.key.service));
     state.services.insert(key, Arc::new(service));

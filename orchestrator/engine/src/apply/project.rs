@@ -165,6 +165,9 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
             hint: "narrow `deploy.placement.constraints`, or write `mode: replicated`, and apply".to_owned(),
         }]));
     }
+    if let Some(scale) = &service.spec.scale {
+        return super::scaling::scale_by_hand(state, &service, scale, replicas);
+    }
     if service.spec.replicas == replicas {
         return done(state, false);
     }
@@ -173,7 +176,8 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
         return Outcome::Rejected(Rejection::NoService(key.clone()));
     };
     wanted.replicas = replicas;
-    let problems = admission::admit(state, &spec);
+    let mut problems = admission::admit(state, &spec);
+    problems.extend(admission::quota::admit(state, &spec));
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }

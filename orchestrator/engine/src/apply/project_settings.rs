@@ -1,4 +1,4 @@
-//! Changes the permissions, registry logins and stored secrets of a project, or those that all projects share.
+//! Changes the permissions, quota, registry logins and stored secrets of a project, or those that all projects share.
 
 use proto_model::id::ProjectName;
 use proto_model::limits::PROJECT_SETTINGS_MAX;
@@ -26,6 +26,7 @@ pub(super) fn change(state: &mut State, project: Option<&ProjectName>, change: &
 fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange) -> Result<ProjectSettings, String> {
     match change {
         SettingsChange::Permissions { grant, revoke } => settings.granted = &(&settings.granted | grant) - revoke,
+        SettingsChange::Quota(quota) => settings.quota = *quota,
         SettingsChange::PutLogin { registry, login } => _ = settings.logins.insert(registry.clone(), login.clone()),
         SettingsChange::RemoveLogin { registry } => {
             let none = || {
@@ -86,7 +87,11 @@ pub(super) fn forget_pulled(state: &mut State, spec: &ProjectSpec) {
 /// After a restore without the sealing key.
 pub(super) fn forget_sealed(state: &mut State) {
     for (project, settings) in state.project_settings.clone() {
-        put(state, project.as_ref(), ProjectSettings { granted: settings.granted.clone(), ..Default::default() });
+        put(
+            state,
+            project.as_ref(),
+            ProjectSettings { granted: settings.granted.clone(), quota: settings.quota, ..Default::default() },
+        );
     }
 }
 
@@ -102,6 +107,7 @@ pub(super) fn describe(change: &SettingsChange) -> (&'static str, String, String
             ("PutLogin", format!("registry/{registry}"), format!("as {}", login.username))
         }
         SettingsChange::RemoveLogin { registry } => ("RemoveLogin", format!("registry/{registry}"), String::new()),
+        SettingsChange::Quota(quota) => ("SetQuota", "quota".to_owned(), crate::admission::quota::describe(quota)),
         SettingsChange::PutSecret { name, .. } => ("PutSecret", format!("secret/{name}"), String::new()),
         SettingsChange::RemoveSecret { name } => ("RemoveSecret", format!("secret/{name}"), String::new()),
         SettingsChange::Pulled { image, digest } => ("PullImage", format!("image/{image}"), digest.clone()),

@@ -27,6 +27,7 @@ pub(super) struct NewRelease {
 pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: NewRelease) -> Outcome {
     let NewRelease { spec, origin, mut notices } = made;
     let mut problems = admission::admit(state, &spec);
+    problems.extend(admission::quota::admit(state, &spec));
     if let Some(present) = present.filter(|_| origin == Origin::Applied) {
         problems.extend(admission::directories::admit(present.spec(), &spec));
     }
@@ -60,6 +61,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     if origin == Origin::Applied {
         super::project_settings::forget_pulled(state, &spec);
     }
+    notices.extend(super::canary_start::begin(state, &before, &spec.name, &origin));
     let name = spec.name.clone();
     let unchanged = restarted.is_empty() && present.is_some_and(|p| **p.spec() == spec);
     if !unchanged {
@@ -216,6 +218,7 @@ fn put_service(
         uid: present.as_ref().map_or(state.uid(), |p| p.uid),
         address: present.as_ref().and_then(|p| p.address),
         names_since: present.as_ref().and_then(|p| p.names_since.clone()),
+        scaling: super::scaling::after_release(present.as_deref(), wanted),
         spec: Arc::new(wanted.clone()),
         volumes,
         generation: present.as_ref().map_or(1, |p| p.generation + u64::from(fresh)),

@@ -1,4 +1,4 @@
-//! Applies rollout transitions from plans (fail, pause, roll back, finish) and operators (pause, resume, undo).
+//! Applies rollout transitions from plans (fail, pause, roll back, finish) and operators (pause, resume).
 
 use proto_model::id::{ServiceKey, Slot, TaskId};
 use proto_model::task_state::TaskStatus;
@@ -6,17 +6,20 @@ use std::sync::Arc;
 
 use super::release;
 use super::rollout_start::{fresh, note_outcome};
-use super::{Refused, done, refusal};
-use crate::command::Steer;
+use super::{Refused, done};
 use crate::model::service::volumes_used;
-use crate::model::{Back, Origin, Project, Rollout, RolloutState, Service, SlotFailure, Task};
+use crate::model::{Back, Canary, CanaryPhase, Origin, Project, Rollout, RolloutState, Service, SlotFailure, Task};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
 use crate::slot_set::SlotSet;
 use crate::state::State;
 
 /// Changes a service's rollout.
-fn edit(state: &mut State, key: &ServiceKey, change: impl FnOnce(&mut Rollout)) -> Result<Arc<Service>, Refused> {
+pub(super) fn edit(
+    state: &mut State,
+    key: &ServiceKey,
+    change: impl FnOnce(&mut Rollout),
+) -> Result<Arc<Service>, Refused> {
     let mut service = (**state.services.get(key).ok_or("its service is gone")?).clone();
     let rollout = service.rollout.as_mut().ok_or("nothing is being rolled out")?;
     change(rollout);
@@ -253,6 +256,9 @@ fn restore(state: &mut State, service: &Service, back: &Arc<Back>, release: u64)
         gates,
         rollout: Some(Rollout {
             back: Some(back.clone()),
+            canary: service
+                .open_canary()
+                .map(|canary| Arc::new(Canary { phase: CanaryPhase::Rejected, percent: 0, ..canary.clone() })),
             ..fresh(state, Some(from.clone()), generation, release, replaces)
         }),
         modified: state.revision,
@@ -263,26 +269,11 @@ fn restore(state: &mut State, service: &Service, back: &Arc<Back>, release: u64)
 
 // --- Operators ---
 
-/// Pauses, resumes or undoes a rollout.
-pub(super) fn steer(state: &mut State, key: &ServiceKey, how: Steer) -> Outcome {
-    let Some((project, service)) = release::present(state, key).filter(|(_, s)| !s.removing) else {
-        return Outcome::Rejected(Rejection::NoService(key.clone()));
-    };
-    if let Some(refusal) = refusal::unless_started(&service) {
-        return refusal;
-    }
-    match how {
-        Steer::Undo { to } => super::undo::service(state, &project, &service, to),
-        Steer::Pause => pause_by_operator(state, &service),
-        Steer::Resume => resume(state, &service),
-    }
-}
-
-fn refused(key: &ServiceKey, problem: impl Into<String>) -> Outcome {
+pub(super) fn refused(key: &ServiceKey, problem: impl Into<String>) -> Outcome {
     Outcome::Rejected(Rejection::NoRollout { service: key.clone(), problem: problem.into() })
 }
 
-fn pause_by_operator(state: &mut State, service: &Service) -> Outcome {
+pub(super) fn pause_by_operator(state: &mut State, service: &Service) -> Outcome {
     let key = &service.key;
     match service.rollout.as_ref().map(|r| &r.state) {
         Some(RolloutState::Running) => {}
@@ -304,7 +295,7 @@ pub(super) fn retry_failed(state: &mut State, key: &ServiceKey) {
 }
 
 /// Resumes a paused or failed rollout, resetting its failures and deadlines.
-fn resume(state: &mut State, service: &Service) -> Outcome {
+pub(super) fn resume(state: &mut State, service: &Service) -> Outcome {
     let key = &service.key;
     match service.rollout.as_ref().map(|r| &r.state) {
         Some(RolloutState::Paused { .. } | RolloutState::Failed { .. }) => {}
@@ -319,6 +310,11 @@ fn resume(state: &mut State, service: &Service) -> Outcome {
         rollout.failed.clear();
         rollout.unplaced.clear();
         rollout.ended_at = None;
+        let is_forward = rollout.back.is_none();
+        if let Some(canary) = rollout.canary.as_mut().filter(|c| is_forward && c.phase == CanaryPhase::Rejected) {
+            let (phase, results) = (CanaryPhase::Starting, Vec::new());
+            *canary = Arc::new(Canary { step: 0, phase, round: revision, results, ..(**canary).clone() });
+        }
     });
     let own: Vec<Arc<Task>> = state.tasks_of(key).filter(|t| !t.status.is_ready()).cloned().collect();
     for task in own {

@@ -4,7 +4,7 @@ use proto_model::id::ServiceKey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::{Earlier, Rollout, RolloutState, Service, Task};
+use crate::model::{Canary, CanaryPhase, Earlier, Rollout, RolloutState, Service, Task};
 use crate::state::State;
 use crate::state::versions::UNDO_TO_SERVED;
 
@@ -19,6 +19,8 @@ pub(super) fn begun(
 ) -> Option<Rollout> {
     let unfinished = present.rollout.as_ref().filter(|r| !r.is_done() && !present.removing);
     if let Some(rollout) = unfinished.filter(|_| !replaces) {
+        // A rejected canary rolls back the whole release that began it.
+        let release = if present.open_canary().is_some() { rollout.release } else { release };
         return Some(Rollout { release, ..rollout.clone() });
     }
     let is_left = has_outdated(state, present, spec_hash);
@@ -28,7 +30,17 @@ pub(super) fn begun(
     let from = last_good(state, present).filter(|from| !replaces || from.spec_hash != spec_hash);
     let from = from.filter(|_| !present.removing);
     let generation = present.generation + u64::from(replaces || present.removing);
-    Some(fresh(state, from, generation, release, replaces || is_left))
+    Some(Rollout {
+        canary: superseded(present, spec_hash),
+        ..fresh(state, from, generation, release, replaces || is_left)
+    })
+}
+
+/// Remembers which tasks were only being tried, so that they do not outlast the proven ones.
+fn superseded(present: &Service, spec_hash: &str) -> Option<Arc<Canary>> {
+    let mut canary = present.canary().filter(|canary| canary.phase != CanaryPhase::Promoted)?.clone();
+    canary.unproven.remove(spec_hash);
+    Some(Arc::new(Canary { phase: CanaryPhase::Superseded, percent: 0, results: Vec::new(), ..canary }))
 }
 
 fn has_outdated(state: &State, service: &Service, spec_hash: &str) -> bool {
@@ -48,6 +60,7 @@ pub(super) fn fresh(state: &State, from: Option<Arc<Earlier>>, to: u64, release:
         failed: BTreeMap::new(),
         unplaced: BTreeMap::new(),
         ended_at: (!runs).then_some(state.wall),
+        canary: None,
     }
 }
 
@@ -70,7 +83,7 @@ fn last_good(state: &State, present: &Service) -> Option<Arc<Earlier>> {
     match &present.rollout {
         Some(rollout) if rollout.is_done() => own(),
         Some(Rollout { from: Some(from), .. }) => Some(from.clone()),
-        _ if present.spec.job.is_some() || is_proven() => own(),
+        _ if present.spec.job.is_some() || present.is_asleep() || is_proven() => own(),
         _ => None,
     }
 }

@@ -14,12 +14,14 @@ use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeSet;
 
 use super::model::{Node, Service, Task};
-use super::placement::{self, FreeCapacity};
+use super::placement::affinity::{self, AffinityRules};
+use super::placement::{self, FreeCapacity, preemption};
 use super::slot_set::SlotSet;
 use super::state::State;
 use super::words::{describe_exit, span};
 
 pub mod alerts;
+pub mod canary;
 pub mod copies;
 mod crashes;
 mod data;
@@ -33,6 +35,7 @@ pub mod project;
 pub mod reach;
 pub mod rollout;
 pub mod route;
+pub mod scaling;
 mod stopped;
 mod unplaced;
 mod why;
@@ -119,7 +122,9 @@ fn warning(state: &State, task: &Task) -> Option<String> {
 /// A task stays where it is when the labels of its node change.
 fn misplaced(state: &State, node: &Node, task: &Task) -> Option<String> {
     let service = state.service(&task.service).filter(|s| s.spec_hash == task.spec_hash && !s.is_one_off())?;
-    let refusal = placement::filter::check_eligible(&service.spec, node).err()?;
+    let refusal = placement::filter::check_eligible(&service.spec, node)
+        .err()
+        .or_else(|| affinity::broken(state, service, task.node).map(placement::Refusal::Affinity))?;
     Some(format!("it would not be placed on {} now: {refusal}", node.info.hostname))
 }
 
@@ -211,6 +216,9 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     if let Some(problem) = port_problem(state, &service.key) {
         return Summary::new(ServiceState::Degraded, problem.problem.clone());
     }
+    if service.is_asleep() {
+        return scaling::sleeping();
+    }
     if !set.has_any() {
         return Summary::new(ServiceState::Failed, global::nowhere(state, service));
     }
@@ -219,7 +227,8 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     if counts.current_satisfied >= wanted && !has_outdated(state, service) && !surplus && !is_under_way {
         let all_complete = wanted > 0 && counts.complete >= wanted;
         let mut tasks = state.tasks_of(&service.key).filter(|task| !all_complete && !lost::is_lost(state, task));
-        let warning = tasks.find_map(|task| warning(state, task)).unwrap_or_default();
+        let warning =
+            tasks.find_map(|task| warning(state, task)).or_else(|| scaling::limit(service)).unwrap_or_default();
         return Summary::new(if all_complete { ServiceState::Complete } else { ServiceState::Running }, warning);
     }
     let reason = worst(state, service, &set);
@@ -311,10 +320,23 @@ fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
     if others.iter().any(|t| t.is_wanted()) {
         "the old task serves until this slot is updated".to_owned()
     } else if others.is_empty() {
-        DataRules::of(state, service).brief_wait(state).unwrap_or_else(|| "it was just requested".to_owned())
+        brief_wait(state, service).unwrap_or_else(|| "it was just requested".to_owned())
     } else {
         "its predecessor is stopping".to_owned()
     }
+}
+
+/// What an empty slot waits for, if that will end by itself.
+fn brief_wait(state: &State, service: &Service) -> Option<String> {
+    let free = FreeCapacity::of(state);
+    let beside = || {
+        Some(format!("it is placed once `{}` has a node", AffinityRules::own(state, service).awaited(state, &free)?))
+    };
+    let victims = || {
+        let found = preemption::find(state, &free, service, None, &BTreeSet::new())?;
+        Some(format!("it waits for other tasks to stop on {}", state.node_name(found.node)))
+    };
+    DataRules::of(state, service).brief_wait(state).or_else(beside).or_else(victims)
 }
 
 /// How many slots of a service have no task because no node can hold one now.
@@ -358,7 +380,7 @@ impl<'a> Unplaceable<'a> {
         if service.unmet_dependencies().next().is_some() || state.nodes().any(|n| is_silent(n)) {
             return None;
         }
-        if *waits_briefly.get_or_insert_with(|| DataRules::of(state, service).brief_wait(state).is_some()) {
+        if *waits_briefly.get_or_insert_with(|| brief_wait(state, service).is_some()) {
             return None;
         }
         let ask = |required_node| {

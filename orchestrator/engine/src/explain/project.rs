@@ -52,7 +52,7 @@ pub fn own_services<'a>(state: &'a State, name: &'a ProjectName) -> impl Iterato
 }
 
 fn is_in_desired_state(summary: &Summary<ServiceState>) -> bool {
-    matches!(summary.state, ServiceState::Running | ServiceState::Complete)
+    matches!(summary.state, ServiceState::Running | ServiceState::Sleeping | ServiceState::Complete)
 }
 
 /// The answer of `ctl why` for a project.
@@ -102,7 +102,7 @@ fn cause_and_next(state: &State, service: &Service, wall: Wall) -> (String, Stri
 fn of_service(state: &State, summary: &Summary<ServiceState>, service: &Service, wall: Wall) -> Vec<String> {
     let of = super::why(state, &service.key, None, wall).unwrap_or_default();
     let ready = super::counts(state, service).ready;
-    let head = format!("{} is {}, {ready} of {} ready", service.key.service, summary.state, service.spec.replicas);
+    let head = format!("{} is {}, {ready} of {} ready", service.key.service, summary.state, service.replicas());
     vec![head, format!("  {}", of.cause), format!("  next: {}", of.next)]
 }
 

@@ -8,7 +8,7 @@ use proto_model::states::ServiceState;
 use std::sync::Arc;
 
 use super::{Explanation, Summary, counts, span};
-use crate::model::{Back, Rollout, RolloutState, Service, Task};
+use crate::model::{Back, CanaryPhase, Rollout, RolloutState, Service, Task};
 use crate::reconcile::{SlotProgress, progress};
 use crate::slot_set::SlotSet;
 use crate::state::State;
@@ -18,6 +18,11 @@ use crate::words::ago;
 pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option<Summary<ServiceState>> {
     let rollout = service.rollout.as_ref().filter(|rollout| !is_superseded(state, service, rollout))?;
     match (&rollout.state, &rollout.back) {
+        (RolloutState::Running, None) if let Some(canary) = service.open_canary() => {
+            let starts = canary.phase == CanaryPhase::Starting && !worst.is_empty();
+            let summary = super::canary::summary(canary);
+            Some(Summary::new(ServiceState::Updating, if starts { format!("{summary}; {worst}") } else { summary }))
+        }
         (RolloutState::Running, None) if worst.is_empty() => {
             Some(Summary::new(ServiceState::Updating, done_words(state, service)))
         }
@@ -79,7 +84,9 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
         (_, None) => format!("release {} began to replace its containers {began}; {}", rollout.release, summary.reason),
     };
     let next = next(state, service, rollout);
-    Some(Explanation { now, cause, next, detail: failures(service, rollout) })
+    let results = rollout.canary.iter().flat_map(|canary| &canary.results).filter(|line| !cause.ends_with(*line));
+    let detail = results.cloned().chain(failures(service, rollout)).collect();
+    Some(Explanation { now, cause, next, detail })
 }
 
 fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
@@ -98,6 +105,7 @@ fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
                 name.service,
                 span(service.policy().deadline_ms)
             ),
+            None if let Some(canary) = service.open_canary() => super::canary::next(name, canary),
             None => running_next(state, service),
         },
     }

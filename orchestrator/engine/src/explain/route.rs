@@ -86,7 +86,8 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     }
     let unready = |key: &ServiceKey| {
         let next = format!("requests get 503; see `ctl why {key}`");
-        (ready_tasks(state, key) == 0).then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
+        (ready_tasks(state, key) == 0 && !is_asleep(state, key))
+            .then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
     };
     let of_auth = |auth: &ForwardAuth| {
         let unready = |service| unready(service).or_else(|| of_auth_port(state, service, auth.port()?));
@@ -122,7 +123,12 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         .or_else(|| of_port(state, key, route))
         .or_else(|| of_nodes(state, key, route))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
+        .or_else(|| is_asleep(state, key).then(|| verdict("ready", "its service sleeps", "the next request wakes it")))
         .unwrap_or_else(|| verdict("ready", "", "nothing; it is in the desired state"))
+}
+
+fn is_asleep(state: &State, key: &ServiceKey) -> bool {
+    state.service(key).is_some_and(|service| service.is_asleep())
 }
 
 fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
@@ -132,7 +138,7 @@ fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdic
 }
 
 fn of_auth_port(state: &State, service: &ServiceKey, port: u16) -> Option<RouteVerdict> {
-    let is_closed = super::ports::closed_in(state, service, Some(port)).len() >= ready_tasks(state, service);
+    let is_closed = super::ports::closed_in(state, service, Some(port)).len() >= ready_tasks(state, service).max(1);
     let cause = format!("forward auth asks port {port} of {service}, on which nothing listens");
     is_closed
         .then(|| verdict("unavailable", &cause, "requests get 502 until it listens there, or the address is corrected"))

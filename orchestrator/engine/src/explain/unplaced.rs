@@ -117,7 +117,7 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
         several => format!(
             "{} of {} slots of {} have no node: {}",
             several.len(),
-            service.spec.replicas,
+            service.replicas(),
             service.key,
             ranges(several)
         ),

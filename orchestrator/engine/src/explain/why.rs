@@ -34,6 +34,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     };
     explained.detail.extend(crate::artifacts::at_risk(state, service));
     super::copies::add_to(&mut explained, state, service, wall);
+    super::scaling::add_to(&mut explained, service, wall);
     Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),
@@ -82,6 +83,8 @@ fn unusable_engine<'a>(state: &'a State, service: &Service, slot: Option<Slot>) 
 fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Explanation {
     if service.is_stopped() {
         return super::stopped::why(state, service);
+    } else if service.is_asleep() && port_problem(state, &service.key).is_none() {
+        return super::scaling::why_asleep(service, wall);
     }
     let troubled = first_troubled(state, service);
     let is_about_all = slot.is_none() && SlotSet::of(state, service).has_any();
@@ -327,6 +330,9 @@ fn of_misplaced(state: &State, of: &Task) -> Option<String> {
     let required_node = state.volume_node(service, of.slot);
     Some(match placement::place_slot(state, &FreeCapacity::of(state), service, required_node) {
         Ok(_) => format!("it stays there until its next update, or until `ctl restart {}`", of.service),
+        Err(_) if placement::affinity::broken(state, service, of.node).is_some() => {
+            "it moves once another node meets `x-wherry.placement`; one with local data stays".to_owned()
+        }
         Err(_) => {
             "it stays there, as it cannot move; correct the labels (`ctl node label`) or its constraints".to_owned()
         }
@@ -376,7 +382,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
     if !set.contains(slot) {
         return Explanation {
             now: format!("{name} is not wanted"),
-            cause: format!("{} replicas are asked for", service.spec.replicas),
+            cause: format!("{} replicas are asked for", service.replicas()),
             next: format!("nothing; `ctl scale {}={}` would fill it", service.key, slot.0),
             detail: Vec::new(),
         };

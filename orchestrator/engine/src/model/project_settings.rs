@@ -18,6 +18,19 @@ pub struct ProjectSettings {
     /// The digests that `ctl pull` has fetched, by the image's name. One becomes empty with the next release; it then
     /// only says that the nodes' tags are behind, since a pull for one project moves no tag.
     pub pulled: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub quota: Quota,
+}
+
+/// How much of the cluster a project may have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Quota {
+    /// When capacity is short, projects with a lower one yield.
+    pub priority: i32,
+    pub replicas: Option<u64>,
+    pub cpu_millis: Option<u64>,
+    pub memory_bytes: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +57,7 @@ pub enum SettingsChange {
     PutSecret { name: String, digest: BlobDigest, replace: bool },
     RemoveSecret { name: String },
     Pulled { image: String, digest: String },
+    Quota(Quota),
 }
 
 impl ProjectSettings {

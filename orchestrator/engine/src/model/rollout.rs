@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Canary;
+
 /// Progress of a service's last change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +35,9 @@ pub struct Rollout {
     /// Slots that are due for an update but unschedulable, and since when.
     pub unplaced: BTreeMap<Slot, Time>,
     pub ended_at: Option<Wall>,
+    /// Since State version 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Arc<Canary>>,
 }
 
 /// A previous version of a service, kept as a rollback target.

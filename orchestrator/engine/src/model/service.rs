@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use super::data::{copies_wanted, name_of};
-use super::{Lifecycle, Rollout, Task, is_default};
+use super::{Canary, CanaryPhase, Lifecycle, Rollout, Scaling, Task, is_default};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,9 +47,41 @@ pub struct Service {
     /// its project names no network, and for names from before State version 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub names_since: Option<BTreeMap<String, Revision>>,
+    /// It counts only while the spec has `scale`, and is kept for a rollback to such a spec. Since State version 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scaling: Option<Arc<Scaling>>,
 }
 
 impl Service {
+    /// How many slots it has now, unless it is global.
+    pub fn replicas(&self) -> u32 {
+        match (&self.spec.scale, &self.scaling) {
+            (Some(scale), Some(scaling)) => scale.limit(scaling.replicas),
+            _ => self.spec.replicas,
+        }
+    }
+
+    /// Whether it is scaled to zero, and a request would wake it.
+    pub fn is_asleep(&self) -> bool {
+        self.is_active() && self.spec.can_sleep() && self.replicas() == 0
+    }
+
+    pub fn is_updating(&self) -> bool {
+        self.rollout.as_ref().is_some_and(|rollout| !rollout.is_done())
+    }
+
+    /// The canary of an unfinished rollout, in any phase.
+    pub fn canary(&self) -> Option<&Canary> {
+        self.rollout.as_ref().filter(|rollout| !rollout.is_done())?.canary.as_deref()
+    }
+
+    /// The canary for whose sake all old tasks keep running: it has been neither promoted nor rolled back.
+    pub fn open_canary(&self) -> Option<&Canary> {
+        let is_forward = self.rollout.as_ref()?.back.is_none();
+        self.canary()
+            .filter(|canary| is_forward && !matches!(canary.phase, CanaryPhase::Promoted | CanaryPhase::Superseded))
+    }
+
     /// Whether its slots are kept filled and up to date.
     pub fn is_active(&self) -> bool {
         !self.removing && matches!(self.lifecycle, Lifecycle::Started | Lifecycle::OneOff { placed: false, .. })

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use super::affinity::{AffinityRefusal, AffinityRules};
 use super::data::{DataRefusal, DataRules};
 use super::{FreeCapacity, constraint};
 use crate::model::{ArtifactKey, Node, Service, Task};
@@ -63,6 +64,7 @@ pub enum Refusal {
     /// A host port is taken.
     HostPort(u16),
     Data(DataRefusal),
+    Affinity(AffinityRefusal),
     Addresses,
     /// The node lacks a permission or feature that the container needs.
     Lacks(Lack),
@@ -79,6 +81,7 @@ pub struct TaskRequirements {
     spec: Arc<ServiceSpec>,
     host_ports: Vec<PortSpec>,
     data: DataRules,
+    affinity: AffinityRules,
     /// The specs of all named volumes; their driver options may need a node's permission.
     specs: needs::Volumes,
     /// A global service has one task, and a separate copy of each volume, per node.
@@ -112,6 +115,7 @@ impl TaskRequirements {
             spec: Arc::clone(&service.spec),
             host_ports,
             data: DataRules::of(state, service),
+            affinity: AffinityRules::of(state, service),
             specs: service.volumes.clone(),
             is_global,
             present,
@@ -168,6 +172,7 @@ pub fn check_node(
         return Err(Refusal::Lacks(lack));
     }
     network(state, wanted, node)?;
+    wanted.affinity.check(state, free_capacity, id).map_err(Refusal::Affinity)?;
     capacity(free_capacity, &wanted.spec, node)?;
     if let Some(port) = wanted.host_ports.iter().find(|p| free_capacity.is_port_taken(id, p)) {
         return Err(Refusal::HostPort(port.published));
@@ -277,6 +282,8 @@ impl Refusal {
             Refusal::Memory { .. } => "memory",
             Refusal::HostPort(_) => "host-port",
             Refusal::Data(refusal) => refusal.kind(),
+            Refusal::Affinity(AffinityRefusal::Without(_)) => "beside",
+            Refusal::Affinity(AffinityRefusal::With(_)) => "away-from",
             Refusal::Addresses => "addresses",
             Refusal::Lacks(Lack::Permission(_) | Lack::Grant(_) | Lack::Denied(_)) => "policy",
             Refusal::Lacks(Lack::Ability(_)) => "feature",
@@ -322,6 +329,7 @@ impl fmt::Display for Refusal {
             ),
             Refusal::HostPort(port) => write!(f, "host port {port} is taken by another task"),
             Refusal::Data(refusal) => refusal.fmt(f),
+            Refusal::Affinity(refusal) => refusal.fmt(f),
             Refusal::Addresses => write!(f, "its subnet has no free address"),
             Refusal::NetworkOwnerElsewhere(owner) => {
                 write!(f, "`{owner}`, whose network the service uses, does not run there")

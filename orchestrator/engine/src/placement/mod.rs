@@ -2,6 +2,7 @@
 //!
 //! `place` looks at every node and says why each refused; `Placer` makes the same choices for the many tasks of a plan.
 
+pub mod affinity;
 mod candidates;
 pub mod constraint;
 pub mod data;
@@ -10,6 +11,7 @@ pub mod free_capacity;
 mod group;
 pub mod location;
 mod placer;
+pub mod preemption;
 #[cfg(test)]
 mod properties;
 pub mod score;

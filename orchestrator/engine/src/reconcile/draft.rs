@@ -1,12 +1,13 @@
 //! The plan under construction, shared by the reconcile passes. The parent module says who reads each of its sets.
 
-use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::limits::DRAIN_DEFAULT_MS;
 use proto_model::revision::Time;
 use std::collections::BTreeSet;
 
 use super::worklist::Worklist;
 use crate::model::Service;
-use crate::placement::{self, Placer};
+use crate::placement::{self, Placer, preemption};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
 use crate::reason::Reason;
 use crate::slot_set::SlotSet;
@@ -26,8 +27,11 @@ pub(super) struct Draft<'a> {
     pub(super) liveness_changed: BTreeSet<NodeId>,
     /// Projects that this plan rolls back. Their services are handled by the next plan.
     pub(super) rolling_back: BTreeSet<ProjectName>,
-    /// Services of which this plan stops a task for its lease or volume. The next plan handles their other tasks.
+    /// Services of which this plan stops a task for its lease, volume or priority. The next plan handles the others.
     pub(super) evicting: BTreeSet<ServiceKey>,
+    preempted: BTreeSet<TaskId>,
+    /// The last service for which no node could be freed.
+    without_victims: Option<ServiceKey>,
     pub(super) plan: Plan,
 }
 
@@ -42,6 +46,8 @@ impl<'a> Draft<'a> {
             now,
             placer: Placer::new(state, now),
             evicting: BTreeSet::new(),
+            preempted: BTreeSet::new(),
+            without_victims: None,
             dependencies_met: BTreeSet::new(),
             liveness_changed: BTreeSet::new(),
             rolling_back: BTreeSet::new(),
@@ -95,6 +101,31 @@ impl<'a> Draft<'a> {
     pub(super) fn can_place(&self, service: &Service, set: &SlotSet, slot: Slot) -> bool {
         placement::place_slot(self.state, self.placer.free_capacity(), service, self.required_node(service, set, slot))
             .is_ok()
+    }
+
+    /// Frees a node for a slot that fits nowhere, if tasks of a lower priority can yield. Until they have stopped, each
+    /// plan reserves that node anew, so their own replacements cannot take it back.
+    pub(super) fn preempt(&mut self, service: &Service, set: &SlotSet, slot: Slot) {
+        let (state, required_node) = (self.state, self.required_node(service, set, slot));
+        if self.without_victims.as_ref() == Some(&service.key) {
+            return;
+        }
+        let Some(found) = preemption::find(state, self.placer.free_capacity(), service, required_node, &self.preempted)
+        else {
+            self.without_victims = required_node.is_none().then(|| service.key.clone());
+            return;
+        };
+        self.placer.take(found.node, service);
+        for task in found.victims {
+            self.preempted.insert(task.id);
+            self.evicting.insert(task.service.clone());
+            let serving = state.service(&task.service).filter(|_| task.status.is_ready());
+            let change = Change::StopTask {
+                task: task.id,
+                drain_ms: serving.map_or(0, |own| own.spec.drain_ms.min(DRAIN_DEFAULT_MS)),
+            };
+            self.change(change, self.requires_node(service, found.node), Reason::Preempted { by: service.key.clone() });
+        }
     }
 
     pub(super) fn cannot_place(&mut self, service: &Service, slot: Slot, why: Unplaceable) {

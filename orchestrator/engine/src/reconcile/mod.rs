@@ -17,7 +17,8 @@
 //! The order matters in two more ways:
 //!
 //! - The passes share one `Placer`. `liveness` takes the nodes that it marks down out of it before any task is placed.
-//!   Each placement reserves capacity, so `rollout` gets scarce capacity before `replicas`.
+//!   Each placement reserves capacity, so `rollout` gets scarce capacity before `replicas`. Both run once for each
+//!   priority of projects, the highest first, and may add services of a lower one to `evicting`.
 //! - A plan has a size limit, and the changes beyond it wait for the next plan. Lost nodes and expired leases come
 //!   first, and garbage collection comes last.
 //!
@@ -70,8 +71,10 @@ pub fn reconcile_listed(work: &Worklist, leases: &Leases, now: Time) -> Plan {
     volumes::pass(&mut draft);
     orphans::pass(&mut draft);
     dependencies::pass(&mut draft);
-    rollout::pass(&mut draft, now);
-    replicas::pass(&mut draft);
+    for services in work.by_priority() {
+        rollout::pass(&mut draft, &services, now);
+        replicas::pass(&mut draft, &services);
+    }
     lifecycle::pass(&mut draft, now);
     moves::refill(&mut draft);
     removal::pass(&mut draft);

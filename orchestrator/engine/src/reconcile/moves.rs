@@ -19,7 +19,7 @@ use crate::{placement, rebalance};
 pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>) {
     let state = draft.state;
     let mut budget = None;
-    for (_, tasks) in slots.iter().filter(|(slot, t)| slot.0 <= service.spec.replicas && t.outdated.is_empty()) {
+    for (_, tasks) in slots.iter().filter(|(slot, t)| slot.0 <= service.replicas() && t.outdated.is_empty()) {
         let Some(task) = tasks.current.first().filter(|t| !draft.liveness_changed.contains(&t.node)) else { continue };
         let Some(reason) = cause(state, service, task) else { continue };
         let target = task.move_to.filter(|_| reason == Reason::Rebalancing);
@@ -74,7 +74,7 @@ fn move_budget(state: &State, service: &Service, slots: &Slots<'_>, now: Time) -
     let is_at_rest =
         |s: &&SlotTasks<'_>| s.current.iter().any(|t| done(t).is_some() || cause(state, service, t).is_some());
     let moving = match stops_first(service) {
-        true => (service.spec.replicas as usize).saturating_sub(slots.values().filter(is_at_rest).count()),
+        true => (service.replicas() as usize).saturating_sub(slots.values().filter(is_at_rest).count()),
         false => slots.values().filter(|s| s.current.len() > 1).count(),
     };
     if policy.parallelism == 0 { usize::MAX } else { (policy.parallelism as usize).saturating_sub(moving) }

@@ -15,9 +15,9 @@ use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 use crate::slot_set::SlotSet;
 
-pub(super) fn pass(draft: &mut Draft<'_>) {
+pub(super) fn pass(draft: &mut Draft<'_>, services: &[&Service]) {
     let state = draft.state;
-    for service in draft.work.services().filter(|s| s.is_active()) {
+    for service in services.iter().filter(|s| s.is_active()) {
         if draft.is_full() {
             return;
         }
@@ -44,7 +44,8 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
 fn stop_surplus(draft: &mut Draft<'_>, service: &Service, replicas: u32, slots: &Slots<'_>) {
     let mut stay =
         slots.iter().filter(|(slot, _)| slot.0 <= replicas).flat_map(|(_, t)| t.current.iter().chain(&t.outdated));
-    let takes_over = stay.any(|t| serves(draft.state, t));
+    // New clients of a service that falls asleep wait for its next task, so the last one drains too.
+    let takes_over = service.is_asleep() || stay.any(|t| serves(draft.state, t));
     for (_, tasks) in slots.iter().filter(|(slot, _)| slot.0 > replicas) {
         for task in tasks.current.iter().chain(&tasks.lost).chain(&tasks.outdated) {
             let requires = vec![Requires::Service(service.key.clone(), service.modified)];
@@ -124,6 +125,9 @@ fn create(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Slot, a
             let requires = draft.requires_node(service, node);
             draft.change(Change::CreateTask { service: service.key.clone(), slot, node }, requires, reason);
         }
-        Err(why) => draft.cannot_place(service, slot, why),
+        Err(why) => {
+            draft.preempt(service, set, slot);
+            draft.cannot_place(service, slot, why);
+        }
     }
 }

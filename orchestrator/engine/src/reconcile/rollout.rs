@@ -32,9 +32,9 @@ use crate::slot_set::SlotSet;
 use crate::state::State;
 use crate::words::describe_exit;
 
-pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
+pub(super) fn pass(draft: &mut Draft<'_>, services: &[&Service], now: Time) {
     let state = draft.state;
-    for service in draft.work.services().filter(|s| has_unfinished_rollout(s)) {
+    for service in services.iter().filter(|s| has_unfinished_rollout(s)) {
         // Once this plan rolls a project back, skip its services: their specs are about to change.
         let rolls_back = |draft: &Draft<'_>| draft.rolling_back.contains(&service.key.project);
         if rolls_back(draft) || draft.evicting.contains(&service.key) {
@@ -43,7 +43,10 @@ pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
         let set = draft.slot_set(service);
         let slots = slots(state, service, &set);
         if check_failures(draft, service, &set, &slots, now) && !rolls_back(draft) {
-            advance(draft, service, &set, &slots, now);
+            match service.open_canary() {
+                Some(canary) => start_canaries(draft, service, &set, &slots, canary.slots(set.count())),
+                None => advance(draft, service, &set, &slots, now),
+            }
         }
     }
 }
@@ -70,7 +73,8 @@ fn check_failures(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots
     }
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let failed = count(rollout.failed.keys().filter(|s| set.contains(**s)).count());
-    let per_mille = u64::from(service.policy().max_failures_per_mille);
+    let per_mille =
+        if service.open_canary().is_some() { 0 } else { u64::from(service.policy().max_failures_per_mille) };
     let allowed = count((per_mille * u64::from(set.count()) / 1000) as usize);
     let Some(mut change) = failure_action(service, rollout).filter(|_| failed > allowed) else { return true };
     if matches!(change, Change::RollBack { .. })
@@ -140,6 +144,7 @@ fn may_be_initializing_data(task: &Task) -> bool {
 fn failure_action(service: &Service, rollout: &Rollout) -> Option<Change> {
     let key = service.key.clone();
     match (service.policy().on_failure, &rollout.from) {
+        _ if service.open_canary().is_some() => Some(Change::RollBack { service: key }),
         (FailureAction::Continue, _) => None,
         (FailureAction::Pause, _) => Some(Change::PauseRollout { service: key }),
         (FailureAction::Rollback, Some(_)) if rollout.back.is_none() => Some(Change::RollBack { service: key }),
@@ -174,6 +179,18 @@ fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slot
     }
     if draft.plan.changes.len() == before {
         conclude(draft, service, set, slots, now);
+    }
+}
+
+/// During canary steps: gives the first `count` slots a new task, all at once, and stops no old task that serves.
+fn start_canaries(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, count: u32) {
+    let (open, is_paused) = (may_start(draft, service), is_paused(service));
+    for (slot, tasks) in slots.iter().filter(|(slot, _)| set.contains(**slot)) {
+        stop_never_ready(draft, service, tasks);
+        if open && tasks.current.is_empty() {
+            let mut budget = RolloutBudget { free: usize::from(slot.0 <= count && !is_paused), is_paused };
+            begin(draft, service, (*slot, set), tasks, &mut budget);
+        }
     }
 }
 
@@ -357,7 +374,10 @@ fn start_beside(draft: &mut Draft<'_>, service: &Service, (slot, set): (Slot, &S
             let requires = draft.requires_node(service, node);
             draft.change(change, requires, Reason::SpecChanged);
         }
-        Err(why) => hold(draft, service, slot, why, budget),
+        Err(why) => {
+            draft.preempt(service, set, slot);
+            hold(draft, service, slot, why, budget);
+        }
     }
 }
 

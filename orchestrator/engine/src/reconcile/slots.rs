@@ -44,6 +44,10 @@ pub(super) fn slots<'a>(state: &'a State, service: &'a Service, set: &SlotSet) -
             slot.lost.push(task);
         }
     }
+    if let Some(canary) = service.canary() {
+        // The last outdated task that serves is kept, and that must not be an earlier canary.
+        slots.values_mut().for_each(|tasks| tasks.outdated.sort_by_key(|t| !canary.unproven.contains(&t.spec_hash)));
+    }
     let must_complete = state.must_complete(service);
     slots.values_mut().for_each(|tasks| tasks.must_complete = must_complete);
     slots
@@ -119,6 +123,7 @@ pub enum SlotProgress {
 /// The rollout progress of each slot that has tasks.
 pub fn progress(state: &State, service: &Service, now: Time) -> BTreeMap<Slot, SlotProgress> {
     let far = |tasks: &SlotTasks<'_>| match (tasks.done(service, now), tasks.current.last()) {
+        (Some(_), _) if service.open_canary().is_some() => SlotProgress::Ready,
         (Some(_), _) => SlotProgress::Done,
         (None, Some(task)) if task.is_satisfied() => SlotProgress::Ready,
         (None, Some(_)) => SlotProgress::Begun,

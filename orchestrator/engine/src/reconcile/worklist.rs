@@ -55,13 +55,22 @@ impl Worklist {
         self.services.values()
     }
 
+    /// The services of each priority of projects, the highest first.
+    pub(super) fn by_priority(&self) -> impl Iterator<Item = Vec<&Service>> {
+        let mut tiers = BTreeMap::<i32, Vec<&Service>>::new();
+        for service in self.services() {
+            tiers.entry(self.state.quota(&service.key.project).priority).or_default().push(service);
+        }
+        tiers.into_values().rev()
+    }
+
     pub(super) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.services.keys().flat_map(|key| self.state.tasks_of(key))
     }
 }
 
 /// Whether each slot has one task, which stays where it is. A global service depends on every node, and a fenced task on
-/// the time, so neither settles.
+/// the time, so neither settles. Nor does one with an affinity, which depends on other services.
 fn is_settled(state: &State, service: &Service) -> bool {
     let stays = |task: &Task| {
         task.is_wanted()
@@ -74,9 +83,10 @@ fn is_settled(state: &State, service: &Service) -> bool {
     let filled = state.tasks_of(&service.key).map(|task| stays(task).then_some(task.slot));
     service.is_active()
         && !service.is_global()
+        && service.spec.affinity.is_empty()
         && service.rollout.as_ref().is_none_or(|rollout| rollout.is_done())
         && service.unmet_dependencies().next().is_none()
-        && filled.eq((1..=service.spec.replicas).map(|slot| Some(Slot(slot))))
+        && filled.eq((1..=service.replicas()).map(|slot| Some(Slot(slot))))
 }
 
 fn keeps_tasks(node: Option<&Arc<Node>>) -> bool {

@@ -131,7 +131,7 @@ impl State {
         let name = &volume.docker_name;
         let keeps_slot = |service: &Service| {
             volume.key.slot().is_some_and(|(key, slot, path)| {
-                let is_filled = service.is_global() || slot.0 <= service.spec.replicas;
+                let is_filled = service.is_global() || slot.0 <= service.spec.replicas_max();
                 key == service.key && is_filled && !service.spec.container.covers(path)
             })
         };

@@ -5,7 +5,7 @@ use proto_model::needs::Grants;
 use std::sync::Arc;
 
 use super::State;
-use crate::model::{Artifact, ArtifactKey, ProjectSettings, StoredLogin};
+use crate::model::{Artifact, ArtifactKey, ProjectSettings, Quota, StoredLogin};
 
 impl State {
     pub fn artifact(&self, key: &ArtifactKey) -> Option<&Arc<Artifact>> {
@@ -43,5 +43,9 @@ impl State {
     /// The project's own login for a registry, or else the cluster's.
     pub fn login(&self, project: &ProjectName, registry: &str) -> Option<&StoredLogin> {
         [Some(project), None].into_iter().find_map(|scope| self.settings_of(scope)?.logins.get(registry))
+    }
+
+    pub fn quota(&self, project: &ProjectName) -> Quota {
+        self.settings_of(Some(project)).map(|settings| settings.quota).unwrap_or_default()
     }
 }

@@ -65,3 +65,5 @@ pub const ISOLATION: u32 = 11;
 pub const SCHEDULES: u32 = 11;
 /// The published console with its sessions, and who made a release.
 pub(crate) const CONSOLE: u32 = 11;
+/// Autoscaling, canary updates, affinities and quotas.
+pub(crate) const SCALING: u32 = 11;

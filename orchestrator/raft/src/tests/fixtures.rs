@@ -251,6 +251,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("schedules-11", super::sample_schedules::history()));
     all.push(snapshot("restored-volume-11", super::sample_schedules::restored()));
     all.extend(of_history("console-11", super::sample_console::history()));
+    all.extend(of_history("scaling-11", super::sample_scaling::history()));
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(
         "scale-service-by-5",

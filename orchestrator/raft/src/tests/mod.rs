@@ -14,6 +14,7 @@ mod sample_console;
 mod sample_data;
 mod sample_hosts;
 mod sample_isolation;
+mod sample_scaling;
 mod sample_schedules;
 mod sample_shipping;
 

@@ -13,7 +13,7 @@ use crate::engine::model::service::{Service, volumes_used};
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 44] = [
+const WORDS: [(&str, &str); 48] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -54,6 +54,10 @@ const WORDS: [(&str, &str); 44] = [
     ("job.timeout_ms", "x-wherry.timeout"),
     ("job.forbids_manual", "triggers (not manual)"),
     ("job", "x-wherry"),
+    ("scale", "x-wherry.scale"),
+    ("canary", "x-wherry.update.canary"),
+    ("canary.manual", "x-wherry.update.canary.promote (manual)"),
+    ("affinity", "x-wherry.placement"),
     ("shared_storage", "x-wherry.shared_storage"),
     ("drain_ms", "x-wherry.drain"),
     ("drain_fixed", "x-wherry.drain"),
@@ -66,7 +70,11 @@ const SECRET_WORDS: [&str; 10] =
 
 /// The changed fields, sorted by spec path. Without `before`, every field that `after` sets.
 pub(super) fn between(before: Option<&Service>, after: &Service) -> Vec<v1::FieldChange> {
-    let of = |service: &Service| fields(&service.spec, &service.volumes);
+    let of = |service: &Service| {
+        let mut all = fields(&service.spec, &service.volumes);
+        all.insert("replicas".to_owned(), service.replicas().into());
+        all
+    };
     changes(&before.map(of).unwrap_or_default(), &of(after))
 }
 
@@ -189,7 +197,7 @@ fn plain(path: &str) -> String {
 
 /// Formats the old and new values; for unordered lists, only the items that differ.
 fn texts(path: &str, old: Option<&Value>, new: Option<&Value>) -> (Option<String>, Option<String>) {
-    let is_ordered = path.ends_with(".command") || path.ends_with(".entrypoint");
+    let is_ordered = path.ends_with(".command") || path.ends_with(".entrypoint") || path == "canary.steps";
     if let (Some(Value::Array(old)), Some(Value::Array(new))) = (old, new)
         && !is_ordered
     {
@@ -220,6 +228,9 @@ fn text(path: &str, value: &Value) -> String {
 
 fn in_unit(path: &str, number: Option<u64>) -> Option<String> {
     let number = number?;
+    if path == "canary.steps" {
+        return Some(format!("{number}%"));
+    }
     if path.ends_with("_ms") {
         return Some(span(number));
     }

@@ -11,6 +11,7 @@ fn service(spec: ServiceSpec) -> Service {
     Service {
         address: None,
         names_since: None,
+        scaling: None,
         key: ServiceKey { project: "shop".parse().expect("a name"), service: "web".parse().expect("a name") },
         uid: Uid { epoch: Epoch(1), created: Revision(1) },
         spec_hash: replacement_hash(&spec, &BTreeMap::new()),

@@ -265,7 +265,9 @@ impl Reading {
             if state.tasks_of(&service.key).next().is_none() {
                 let explained = explain::service(&state, service);
                 let why = if explained.reason.is_empty() { String::new() } else { format!(": {}", explained.reason) };
-                let (source, problem) = (service.key.to_string(), format!("it has no container{why}"));
+                let hint =
+                    if service.is_asleep() { "; `--previous` shows the output from before it slept" } else { "" };
+                let (source, problem) = (service.key.to_string(), format!("it has no container{why}{hint}"));
                 // Only a failure if no other requested service has tasks either.
                 let is_failure = self.readers.is_empty();
                 self.waiting.push(v1::LogLines { source, problem, failure: is_failure, ..v1::LogLines::default() });

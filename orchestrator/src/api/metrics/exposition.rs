@@ -42,6 +42,13 @@ const OF_SERVICES: &[Family<v1::Service>] = &[
     ("wherry_service_replicas_ready", "Tasks that are ready.", |s| s.ready.into()),
     ("wherry_service_replicas_updated", "Tasks with the present spec.", |s| s.current.into()),
 ];
+const OF_SCALING: &[Family<v1::Scaling>] = &[
+    ("wherry_service_replicas_min", "The fewest replicas of an autoscaled service.", |s| s.min.into()),
+    ("wherry_service_replicas_max", "The most replicas of an autoscaled service.", |s| s.max.into()),
+    ("wherry_service_scale_limited", "1 while it cannot grow with its load.", |s| (!s.limit.is_empty()).into()),
+];
+const OF_CANARIES: &[Family<v1::Canary>] =
+    &[("wherry_canary_traffic_ratio", "The new version's share of requests.", |c| f64::from(c.percent) / 100.0)];
 const OF_TASKS: &[Family<v1::TaskStatus>] =
     &[("wherry_task_restarts_total", "Restarts in place.", |s| s.restarts_told().into())];
 const OF_NODES: &[Family<v1::Node>] = &[
@@ -108,7 +115,14 @@ pub(super) fn cluster(snapshot: &v1::Snapshot) -> String {
     let nodes =
         snapshot.nodes.iter().filter_map(|node| Some((Labels::of("node", &node.info.as_ref()?.hostname), node)));
     let jobs = snapshot.services.iter().filter_map(|s| Some((of(s.key.as_ref()?), s.job.as_ref()?)));
-    render(OF_SERVICES, services) + &render(OF_JOBS, jobs) + &render(OF_TASKS, tasks) + &render(OF_NODES, nodes)
+    let scaled = snapshot.services.iter().filter_map(|s| s.scaling.as_ref().zip(s.key.as_ref()));
+    let canaries = snapshot.services.iter().filter_map(|s| s.rollout.as_ref()?.canary.as_ref().zip(s.key.as_ref()));
+    render(OF_SERVICES, services)
+        + &render(OF_SCALING, scaled.map(|(scaling, key)| (of(key), scaling)))
+        + &render(OF_CANARIES, canaries.map(|(canary, key)| (of(key), canary)))
+        + &render(OF_JOBS, jobs)
+        + &render(OF_TASKS, tasks)
+        + &render(OF_NODES, nodes)
 }
 
 pub(super) fn node(state: &State, node: &Node, series: &[v1::UsageSeries]) -> String {

@@ -5,7 +5,9 @@ use proto::limits::{
     HEALTH_INTERVAL_DEFAULT_MS, HEALTH_RETRIES_DEFAULT, HEALTH_START_INTERVAL_DEFAULT_MS, HEALTH_TIMEOUT_DEFAULT_MS,
     STOP_GRACE_DEFAULT_MS,
 };
-use proto::spec::{DependencyCondition, PortMode, Protocol, PullPolicy, RestartPolicy, UpdateSpec};
+use proto::spec::{
+    CANARY_EACH_DEFAULT_MS, DependencyCondition, PortMode, Protocol, PullPolicy, RestartPolicy, UpdateSpec,
+};
 use proto::v1;
 use proto::v1::health_check::Probe;
 use proto::v1::health_spec::{FromImage, Source};
@@ -15,6 +17,7 @@ pub(in crate::api) fn fill_defaults(project: &mut v1::ProjectSpec) -> Vec<String
     let mut notices = Vec::new();
     for (name, service) in &mut project.services {
         or(&mut service.replicas, service.replica_count.unwrap_or_default());
+        fill_scaling(service);
         if !is_written_out(service) {
             let has_no_count = service.replicas == 0 && service.replica_count.is_none();
             if has_no_count && service.job.is_none() && service.mode() != v1::ServiceMode::Global {
@@ -43,6 +46,14 @@ fn or<T: Default + PartialEq>(field: &mut T, default: impl Into<T>) {
     if *field == T::default() {
         *field = default.into();
     }
+}
+
+fn fill_scaling(service: &mut v1::ServiceSpec) {
+    if let Some(scale) = &mut service.scale {
+        or(&mut service.replicas, (*scale.min.get_or_insert(1)).max(1));
+        scale.metric.iter_mut().for_each(|metric| or(&mut metric.path, "/metrics"));
+    }
+    service.canary.iter_mut().for_each(|canary| or(&mut canary.each_ms, CANARY_EACH_DEFAULT_MS));
 }
 
 fn fill_update(update: &mut v1::UpdateSpec) {

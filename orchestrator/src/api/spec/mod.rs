@@ -4,6 +4,7 @@
 
 mod defaults;
 mod routes;
+mod scaling;
 mod schedules;
 mod values;
 
@@ -46,9 +47,11 @@ pub(super) fn admit(
         readable_part(wire).ok_or_else(|| errors::invalid(problems.clone()))
     })?;
     problems.extend(schedules::check(&spec));
+    problems.extend(field_paths::located(&scaling::check(&spec, state), field_paths::APPLY));
     if problems.is_empty() {
         notices.extend(copies::notices::of(state, &spec));
         notices.extend(schedules::without_node(&spec, state));
+        notices.extend(scaling::notice(&spec, state));
     }
     if !wait_for_capacity {
         problems.extend(oversized(&spec, state));
@@ -61,7 +64,7 @@ pub(super) fn admit(
     }
     let kept = state.services_of(&spec.name).filter(|s| !prune && !spec.services.contains_key(&s.key.service));
     let services = Vec::from_iter(spec.services.values().chain(kept.map(|s| &*s.spec)));
-    problems.extend(too_many("project.services", services.iter().map(|service| service.replicas)));
+    problems.extend(too_many("project.services", services.iter().map(|service| service.replicas_max())));
     // Alone, and before the engine has compiled every pattern.
     if let Err(message) = fits_gateway(&spec.name, &services, state) {
         return Err(errors::invalid(vec![errors::problem("project.services", &message, FEWER_PATTERNS)]));
@@ -89,8 +92,8 @@ pub(super) fn admit_undo(project: &ProjectName, command: &Command, state: &State
 }
 
 pub(super) fn admit_scale(key: &ServiceKey, replicas: u32, state: &State) -> Result<(), Status> {
-    let grows = state.service(key).is_some_and(|service| service.spec.replicas < replicas);
-    let others = state.services_of(&key.project).filter(|s| grows && s.key != *key).map(|s| s.spec.replicas);
+    let grows = state.service(key).is_some_and(|service| service.spec.replicas_max() < replicas);
+    let others = state.services_of(&key.project).filter(|s| grows && s.key != *key).map(|s| s.spec.replicas_max());
     too_many("replicas", others.chain([replicas])).map_or(Ok(()), |problem| Err(errors::invalid(vec![problem])))
 }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use crate::gateway::GatewayTable;
 use crate::id::{NodeId, ServiceKey, ServiceName, Slot, TaskId};
+use crate::load::LoadPolicy;
 use crate::overlay::OverlayNode;
 use crate::ranges::Ranges;
 use crate::revision::{Epoch, Revision};
@@ -103,6 +104,8 @@ pub struct ServiceNetwork {
     /// The revision at which it got each name, by [`name_key`]; 0 without an entry. The oldest claim to a name wins.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names_since: BTreeMap<String, u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<Arc<LoadPolicy>>,
 }
 
 /// A name on a network.

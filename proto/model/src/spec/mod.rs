@@ -12,19 +12,23 @@ mod hooks;
 mod isolation;
 mod job;
 mod kernel;
+mod placement;
+mod ports;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
+mod scale;
+mod scaling_rules;
+mod update;
 mod upload;
 mod versions;
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::id::{BlobDigest, ProjectName, ServiceName};
-use crate::limits::{DRAIN_DEFAULT_MS, UPDATE_DEADLINE_DEFAULT_MS, UPDATE_MONITOR_DEFAULT_MS};
+use crate::limits::DRAIN_DEFAULT_MS;
 use crate::route::Route;
 pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
@@ -41,6 +45,11 @@ pub use hooks::{Hook, Hooks};
 pub use isolation::{Device, DeviceRequest, Isolation, Namespace};
 pub use job::{Concurrency, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, JobSchedule, JobSpec};
 pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
+pub use placement::{Affinity, Constraint, PlacementSpec, Reservations};
+pub use ports::{ExposedPort, PortMode, PortRange, PortSpec, Protocol};
+pub use scale::{ScaleMetric, ScaleSpec};
+pub use scaling_rules::{ScalingProblem, scaling_problems};
+pub use update::{BLUE_GREEN_STEPS, CANARY_EACH_DEFAULT_MS, CanarySpec, FailureAction, UpdateOrder, UpdateSpec};
 pub use upload::{Directory, DirectoryMode, Upload};
 
 /// The version of State that knows services which are complete once they end by themselves.
@@ -159,6 +168,13 @@ pub struct ServiceSpec {
     /// Set for a job, whose `replicas` is 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub job: Option<JobSpec>,
+    /// With it, `replicas` is only the count that the service starts with.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scale: Option<ScaleSpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub canary: Option<CanarySpec>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub affinity: Affinity,
 }
 
 impl ServiceSpec {
@@ -177,9 +193,20 @@ impl ServiceSpec {
         self.shared_storage.iter().any(|shared| std::path::Path::new(key_or_path).starts_with(shared))
     }
 
+    /// The most replicas that it may have without another release.
+    pub fn replicas_max(&self) -> u32 {
+        self.scale.as_ref().map_or(self.replicas, |scale| scale.max)
+    }
+
+    /// Whether it scales to zero.
+    pub fn can_sleep(&self) -> bool {
+        self.scale.as_ref().is_some_and(|scale| scale.min == 0)
+    }
+
     /// How many tasks it has, in words: `3`, or `one on each node`.
     pub fn how_many(&self) -> String {
         match self.mode {
+            ServiceMode::Replicated if let Some(scale) = &self.scale => format!("{} to {}", scale.min, scale.max),
             ServiceMode::Replicated => self.replicas.to_string(),
             ServiceMode::Global => "one on each node".to_owned(),
         }
@@ -203,7 +230,7 @@ impl ServiceSpec {
 
     /// A path of the host where it may keep data. Several replicas have it at once anyway.
     fn shared_path(&self) -> Option<Collision> {
-        let is_shared = self.mode == ServiceMode::Replicated && self.replicas > 1;
+        let is_shared = self.mode == ServiceMode::Replicated && self.replicas_max() > 1;
         let mut mounts = self.container.mounts.iter().filter(|_| !is_shared);
         mounts.find_map(Mount::data_path).map(|path| Collision::HostPath(path.to_owned()))
     }
@@ -239,81 +266,6 @@ pub enum ServiceMode {
     Replicated,
     /// One on every node that may hold it; its slots are nodes.
     Global,
-}
-
-/// How a change is rolled out over a service's slots. Compose Specification, `deploy.update_config`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct UpdateSpec {
-    /// Slots in change at a time; 0: all.
-    pub parallelism: u32,
-    /// Pause between one slot's end and the next slot's begin, in milliseconds.
-    pub delay_ms: u64,
-    /// Which task of a slot runs first; `None`: the new one, unless both would want the same host port, volume or data on the host.
-    pub order: Option<UpdateOrder>,
-    /// How long a new task must stay ready, without a new incarnation, before its slot counts as done, in milliseconds.
-    pub monitor_ms: u64,
-    /// What follows when too many slots failed.
-    pub on_failure: FailureAction,
-    /// How many of a thousand slots may fail before that.
-    pub max_failures_per_mille: u32,
-    /// How long a started task may take until it is ready, in milliseconds.
-    pub deadline_ms: u64,
-}
-
-/// Which task of a slot runs first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum UpdateOrder {
-    /// The new one; the old one stops once it is done.
-    StartFirst,
-    /// The old one stops, then the new one starts.
-    StopFirst,
-}
-
-/// What follows when a rollout fails.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
-#[serde(rename_all = "snake_case")]
-pub enum FailureAction {
-    /// The earlier spec is restored. The default here.
-    #[default]
-    Rollback,
-    /// It stays where it is until an operator decides.
-    Pause,
-    /// It goes on.
-    Continue,
-}
-
-/// Where tasks may be. Compose Specification, `deploy.placement`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-#[serde(deny_unknown_fields)]
-pub struct PlacementSpec {
-    /// All must hold of a node.
-    pub constraints: Vec<Constraint>,
-    /// Attributes over whose values tasks are spread evenly, the first counting most (`node.labels.zone`).
-    pub spread: Vec<String>,
-    /// Tasks of the service on one node at most; 0: any number.
-    pub max_per_node: u32,
-}
-
-/// A condition on one attribute of a node.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Constraint {
-    /// `node.id`, `node.hostname`, `node.platform.os`, `node.platform.arch`, `node.labels.KEY`.
-    pub attribute: String,
-    /// The value must be this (true) or must not be (false).
-    pub equal: bool,
-    pub value: String,
-}
-
-/// What placement sets aside.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
-#[serde(deny_unknown_fields)]
-pub struct Reservations {
-    /// Thousandths of a processor.
-    pub cpu_millis: u64,
-    pub memory_bytes: u64,
 }
 
 /// What happens when the process ends.
@@ -419,76 +371,6 @@ pub enum Probe {
     },
 }
 
-/// A published port.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PortSpec {
-    /// Name, for SRV records.
-    pub name: Option<String>,
-    /// Port inside.
-    pub target: u16,
-    /// Port on the host; 0: any free one, chosen by the agent and shown.
-    pub published: u16,
-    /// The ports of which any free one is taken, when `published` is 0; `None`: all.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub among: Option<PortRange>,
-    /// Address on the host as written; `None`: all.
-    pub host_ip: Option<IpAddr>,
-    /// TCP or UDP.
-    pub protocol: Protocol,
-    /// Who forwards.
-    pub mode: PortMode,
-}
-
-/// Ports that follow each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PortRange {
-    pub first: u16,
-    pub last: u16,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
-#[serde(rename_all = "snake_case")]
-pub enum Protocol {
-    /// TCP.
-    #[default]
-    Tcp,
-    /// UDP.
-    Udp,
-}
-
-impl Protocol {
-    /// `tcp` or `udp`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Protocol::Tcp => "tcp",
-            Protocol::Udp => "udp",
-        }
-    }
-}
-
-/// Who forwards a published port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
-#[serde(rename_all = "snake_case")]
-pub enum PortMode {
-    /// The agent, over all ready endpoints.
-    #[default]
-    Ingress,
-    /// Docker's own binding, to the task on that host: one task of it per host.
-    Host,
-}
-
-/// A port served inside.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ExposedPort {
-    /// Port inside.
-    pub port: u16,
-    /// TCP or UDP.
-    pub protocol: Protocol,
-}
-
 /// What a service waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -565,23 +447,12 @@ impl Default for ServiceSpec {
             shared_storage: BTreeSet::new(),
             routes: Vec::new(),
             job: None,
+            scale: None,
+            canary: None,
+            affinity: Affinity::default(),
             failover: Failover::default(),
             links: BTreeMap::new(),
             connectivity: None,
-        }
-    }
-}
-
-impl Default for UpdateSpec {
-    fn default() -> Self {
-        UpdateSpec {
-            parallelism: 1,
-            delay_ms: 0,
-            order: None,
-            monitor_ms: UPDATE_MONITOR_DEFAULT_MS,
-            on_failure: FailureAction::default(),
-            max_failures_per_mille: 0,
-            deadline_ms: UPDATE_DEADLINE_DEFAULT_MS,
         }
     }
 }

@@ -14,6 +14,18 @@ pub fn pairs(key: &str, value: &str) -> BTreeMap<String, String> {
     BTreeMap::from([(key.to_owned(), value.to_owned())])
 }
 
+pub fn scale() -> ScaleSpec {
+    ScaleSpec {
+        min: 1,
+        max: 2,
+        cpu_millis: Some(3),
+        requests: Some(4),
+        metric: Some(ScaleMetric { port: 5, path: "/metrics".to_owned(), name: text("queue"), target: 6 }),
+        idle_ms: Some(7),
+        shrink_after_ms: Some(8),
+    }
+}
+
 pub fn port() -> PortSpec {
     PortSpec {
         name: text("http"),
@@ -258,6 +270,12 @@ pub fn service() -> ServiceSpec {
         }),
         drain_fixed: true,
         job: Some(job()),
+        scale: Some(scale()),
+        canary: Some(CanarySpec { steps: vec![10, 50], each_ms: 7, manual: true }),
+        affinity: Affinity {
+            beside: vec!["cache".parse().expect("a name")],
+            away_from: vec!["batch".parse().expect("a name")],
+        },
         shared_storage: ["/mnt/nfs".to_owned()].into(),
         routes: vec![crate::route::Route {
             backend_tls: false,

@@ -17,6 +17,8 @@ pub(super) const UNLESS_STOPPED: u32 = 11;
 const ADDED: &[(&str, u32)] = &[
     ("copies", 11),
     ("directories", 11),
+    ("services.*.affinity", 11),
+    ("services.*.canary", 11),
     ("services.*.connectivity", 10),
     ("services.*.container.hooks", 10),
     ("services.*.container.image_digest", 10),
@@ -39,6 +41,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.restart.unless_complete", 10),
     ("services.*.restart.unless_stopped", UNLESS_STOPPED),
     ("services.*.routes", 10),
+    ("services.*.scale", 11),
     ("services.*.shared_storage", 11),
     ("volumes.*.driver", 10),
     ("volumes.*.driver_opts", 10),
@@ -149,6 +152,10 @@ mod tests {
             include_str!("job.rs"),
             include_str!("isolation.rs"),
             include_str!("kernel.rs"),
+            include_str!("placement.rs"),
+            include_str!("ports.rs"),
+            include_str!("scale.rs"),
+            include_str!("update.rs"),
             include_str!("upload.rs"),
         ];
         let declared: Vec<&str> = sources.iter().flat_map(|text| fields(text)).collect();

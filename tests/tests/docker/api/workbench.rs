@@ -10,7 +10,7 @@ const PRELUDE: &str = r#"
     PATH=$PROGRAMS:$PROGRAMS/../python/bin:$PATH HERE=$ROOT/tests/tests/docker/api
     export PYTHONPATH=$PWD:$HERE:$PROGRAMS/../python PYTHONPYCACHEPREFIX=$PROGRAMS/../python-cache HOME=$PWD
     unset XDG_CONFIG_HOME {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
-    stubs() { python3 -m grpc_tools.protoc "${1:--I$ROOT/proto}" --{grpc_,}python_out=. wherry/v1/{common,control}.proto $([ $# = 1 ] || echo wherry/v1/{route,schedules,volumes}.proto); }
+    stubs() { python3 -m grpc_tools.protoc "${1:--I$ROOT/proto}" --{grpc_,}python_out=. wherry/v1/{common,control}.proto $([ $# = 1 ] || echo wherry/v1/{route,scaling,schedules,volumes}.proto); }
 "#;
 
 pub struct Workbench {

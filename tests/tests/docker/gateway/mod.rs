@@ -16,6 +16,6 @@ mod own_proxy;
 mod pebble;
 mod protection;
 mod routing;
-mod site;
+pub mod site;
 mod streams;
 mod three_hosts;

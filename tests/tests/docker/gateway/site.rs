@@ -75,7 +75,7 @@ impl Site {
     /// Applies `config`, with tasks by the last number of their addresses.
     pub fn tasks(&self, ready: &[u8], lost: &[u8]) {
         let [ready, lost] = [ready, lost].map(|all| all.iter().map(|last| [127, 0, 0, *last].into()).collect());
-        let endpoints = Endpoints { ready, lost, wait: Duration::ZERO, ca: None };
+        let endpoints = Endpoints { ready, lost, ..Endpoints::default() };
         assert_eq!(self.gateway.update(&self.config, |_| endpoints.clone()), [""; 0]);
     }
 

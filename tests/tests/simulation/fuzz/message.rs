@@ -88,6 +88,13 @@ fn agent_message(state: &State, bytes: &[u8]) {
         | v1::agent_message::Message::Images(_)
         | v1::agent_message::Message::LoadedEndpoints(_)
         | v1::agent_message::Message::RenewLeases(_) => {}
+        v1::agent_message::Message::Load(report) => {
+            let (mut observer, now) = (orchestrator::engine::load::Observer::default(), state.clock());
+            observer.steps(state, now);
+            observer.report(state, node, report.try_into().unwrap_or_default(), now);
+            let steps = observer.steps(state, now.after_ms(1_000));
+            submit(state, Command::StepLoad { steps });
+        }
         v1::agent_message::Message::Data(inventory) => {
             if let Ok(inventory) = inventory.try_into() {
                 submit(state, Command::ReportInventory { node, inventory: Box::new(inventory) });

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::names::{Names, decimal};
 use super::service::{Asker, NameMeaning, Service};
 use super::{SERVICE_LABEL, ZONE_LABELS};
+use crate::demand::LoadPolicies;
 
 /// The locally observed state of one of this node's tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +49,7 @@ pub struct Zone {
     /// The service of each local task's address. The table may not list that task yet, or not any more.
     local_clients: HashMap<IpAddr, usize>,
     local_services: BTreeSet<ServiceKey>,
+    load_policies: LoadPolicies,
     networks: HashMap<String, Network>,
     /// The service and the reverse name of each service address.
     service_names: HashMap<IpAddr, (usize, Name)>,
@@ -106,6 +108,10 @@ impl Zone {
     /// The services with a task on this node. They can change while the table stays the same.
     pub fn local_services(&self) -> &BTreeSet<ServiceKey> {
         &self.local_services
+    }
+
+    pub fn load_policies(&self) -> &LoadPolicies {
+        &self.load_policies
     }
 
     /// The SOA serial: the revision of the endpoint table.

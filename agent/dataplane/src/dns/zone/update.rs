@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use hickory_proto::rr::Name;
 use proto::endpoint::{Endpoint, EndpointState, EndpointTable, OPEN_NETWORK, ServiceEndpoints, name_key};
 use proto::id::{NodeId, ProjectName, ServiceKey};
+use proto::load::TrafficSplit;
 
 use super::{Holder, LocalClient, OwnView, Zone};
 use crate::dns::names::Names;
@@ -55,6 +56,7 @@ impl Zone {
     /// Takes a service off its addresses and networks.
     fn release(&mut self, key: &ServiceKey, was: &ServiceEndpoints) {
         let at = self.index_of(key);
+        self.load_policies.remove(key);
         if let Some(address) = was.network.address {
             self.service_names.remove(&address.into());
         }
@@ -87,6 +89,10 @@ impl Zone {
         let mut members: Vec<(&Endpoint, EndpointState)> =
             from.endpoints.iter().filter_map(|e| state_of(e, node, own).map(|state| (e, state))).collect();
         members.sort_by_key(|(endpoint, _)| (endpoint.slot, endpoint.task));
+        self.load_policies.extend(from.network.load.clone().map(|policy| (key.clone(), policy)));
+        if let Some(split) = from.network.load.as_ref().and_then(|policy| policy.split.as_ref()) {
+            service.gateway_only = withhold(&mut members, split);
+        }
         for (endpoint, state) in members {
             let Some(name) = full_name(key, Some(endpoint.slot.0)) else { continue };
             for address in endpoint.addresses.iter().filter(|_| !from.network.borrowed) {
@@ -162,6 +168,20 @@ impl Zone {
             self.services[at].pause(client.address.into());
         }
     }
+}
+
+/// Only the gateway can split and judge requests. All other clients get one version: the old one until the new one has
+/// 100 percent. This marks the other version's tasks as not ready, unless only they are, and returns their addresses.
+fn withhold(members: &mut [(&Endpoint, EndpointState)], split: &TrafficSplit) -> Vec<IpAddr> {
+    let ready = members.iter_mut().filter(|(_, state)| *state == EndpointState::Ready);
+    let (serving, others): (Vec<_>, Vec<_>) =
+        ready.partition(|(endpoint, _)| split.new_tasks.contains(&endpoint.task) == (split.percent == 100));
+    let mut addresses = Vec::new();
+    for (endpoint, state) in others.into_iter().filter(|_| !serving.is_empty()) {
+        *state = EndpointState::Running;
+        addresses.extend(endpoint.addresses.first());
+    }
+    addresses
 }
 
 /// The endpoint's state from the local view or the table, whichever is newer; `None` if the task has stopped.

@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::flow_counts::FlowCounts;
+use crate::demand::Demand;
 use crate::dns::zone::Zone;
 use crate::sockets::{Registration, Sockets};
 use balance::Balance;
@@ -67,9 +68,18 @@ struct Shared {
     balance: Balance,
     dialer: Dialer,
     flow_counts: Arc<FlowCounts>,
+    demand: Arc<Demand>,
 }
 
 impl Shared {
+    fn note_use(&self) {
+        self.demand.note(&self.route.borrow().service);
+    }
+
+    fn may_be_waking(&self) -> bool {
+        self.zone.borrow().service(&self.route.borrow().service).is_some_and(|service| service.may_be_waking)
+    }
+
     fn is_changing(&self) -> bool {
         self.zone.borrow().service(&self.route.borrow().service).is_some_and(|service| service.is_changing)
     }
@@ -137,6 +147,7 @@ pub struct Forwarder {
     zone: watch::Receiver<Arc<Zone>>,
     dialer: Dialer,
     flow_counts: Arc<FlowCounts>,
+    demand: Arc<Demand>,
     serving: TaskTracker,
     stop: CancellationToken,
     registry: Sockets,
@@ -147,6 +158,7 @@ impl Forwarder {
     pub fn new(
         zone: watch::Receiver<Arc<Zone>>,
         dialer: Dialer,
+        demand: Arc<Demand>,
         registry: Sockets,
         stop: CancellationToken,
     ) -> Forwarder {
@@ -155,6 +167,7 @@ impl Forwarder {
             zone,
             dialer,
             flow_counts: Arc::default(),
+            demand,
             serving: TaskTracker::new(),
             stop,
             registry,
@@ -245,6 +258,7 @@ impl Forwarder {
             balance: Balance::default(),
             dialer,
             flow_counts: Arc::clone(&self.flow_counts),
+            demand: Arc::clone(&self.demand),
         });
         let (sockets, stop) = (TaskTracker::new(), self.stop.child_token());
         let bind = || listen::bind(place.protocol, place.host_ip, place.candidates());

@@ -17,6 +17,7 @@ use tokio_util::task::TaskTracker;
 
 use super::Shared;
 use super::relay::{End, both_ways};
+use crate::demand::WAKE_WITHIN;
 
 /// Concurrent connections per published port; further ones wait in the listen backlog.
 pub(super) const CONNECTIONS_MAX: usize = 4_096;
@@ -103,6 +104,7 @@ async fn connect(shared: &Shared, client: SocketAddr) -> Option<TcpStream> {
     'again: loop {
         zone.mark_unchanged();
         route.mark_unchanged();
+        shared.note_use();
         let (addresses, target) = shared.targets();
         let none_ready = addresses.is_empty();
         for address in addresses {
@@ -115,7 +117,7 @@ async fn connect(shared: &Shared, client: SocketAddr) -> Option<TcpStream> {
                 }
                 _ => shared.balance.failed(address),
             }
-            if started.elapsed() >= GIVE_UP_AFTER {
+            if started.elapsed() >= if shared.may_be_waking() { WAKE_WITHIN } else { GIVE_UP_AFTER } {
                 return None;
             }
             // Start over if the endpoints changed: a local one may have become ready.
@@ -125,6 +127,7 @@ async fn connect(shared: &Shared, client: SocketAddr) -> Option<TcpStream> {
         }
         has_waited = true;
         let deadline = match none_ready {
+            _ if shared.may_be_waking() => started + WAKE_WITHIN,
             _ if shared.is_changing() => started + GIVE_UP_AFTER,
             true => started + READY_WITHIN,
             false => *refused_until.get_or_insert_with(|| Instant::now() + REFUSED_FOR),

@@ -62,7 +62,8 @@ impl Running {
         let (wanted, mut wanteds) = watch::channel(wanted);
         let (statuses, mut status) = watch::channel(Vec::new());
         let stop = CancellationToken::new();
-        let mut forwarder = Forwarder::new(zones, Dialer(watch::channel(None).1), Sockets::default(), stop.clone());
+        let mut forwarder =
+            Forwarder::new(zones, Dialer(watch::channel(None).1), Arc::default(), Sockets::default(), stop.clone());
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
             while !stopped.is_cancelled() {

@@ -103,6 +103,7 @@ impl Port {
 
     /// Sends a packet on the client's flow. If the endpoint refuses it, retries once on a new flow.
     async fn relay(self: &Arc<Port>, packet: &[u8], client: Caller) {
+        self.shared.note_use();
         for _ in 0..2 {
             let Some(flow) = self.flow(client).await else { return };
             flow.touch();

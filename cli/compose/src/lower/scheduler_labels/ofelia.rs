@@ -144,7 +144,7 @@ fn exec(options: &mut Options<'_>, Service { name, spec, .. }: &Service) -> Resu
         stdin_open: false,
         ..(*spec.container).clone()
     };
-    if container.isolation.is_on_bridge() && spec.replicas == 1 {
+    if container.isolation.is_on_bridge() && spec.replicas == 1 && spec.scale.is_none() {
         share_network(&mut container, name);
     }
     let started = Dependency { condition: DependencyCondition::Started, required: true, restart: false };

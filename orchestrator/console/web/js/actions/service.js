@@ -1,4 +1,4 @@
-// The changes to a service or job: scale, restart, stop, start, and pausing its update.
+// The changes to a service or job: scale, restart, stop, start, and steering its update.
 
 import { h } from "../core/dom.js";
 import { count, ctl, fullName } from "../core/format.js";
@@ -11,6 +11,12 @@ import { undoService } from "./undo.js";
 
 const REPLICAS_MAX = 10_000;
 
+const STEERING = /** @type {const} */ ({
+  Pause: ["ROLLOUT_ACTION_PAUSE", "No further slots are updated.", "The update is paused."],
+  Resume: ["ROLLOUT_ACTION_RESUME", "The update continues, and ignores the failures so far.", "The update continues."],
+  Promote: ["ROLLOUT_ACTION_PROMOTE", "This step ends, and the new version gets more requests.", "The step has ended."],
+  Abort: ["ROLLOUT_ACTION_ABORT", "All services of this release are rolled back.", "The update is aborted."],
+});
 const LIFECYCLE = /** @type {const} */ ({
   Restart: {
     action: "LIFECYCLE_ACTION_RESTART",
@@ -49,15 +55,18 @@ export function serviceActions(service) {
 }
 
 /** @param {Api.Service} service */
-function scale({ key, replicas }) {
+function scale({ key, replicas, scaling }) {
   const name = fullName(key);
+  const later = scaling
+    ? "Autoscaling goes on from the new number."
+    : "The next `ctl apply` sets the Compose file's number again.";
   let text = String(replicas);
   /** @type {Props} */
   const field = {
     type: "number",
     inputmode: "numeric",
-    min: 0,
-    max: REPLICAS_MAX,
+    min: scaling?.min ?? 0,
+    max: scaling?.max ?? REPLICAS_MAX,
     required: true,
     autofocus: true,
     onfocus: (event) => event.currentTarget.select(),
@@ -69,10 +78,7 @@ function scale({ key, replicas }) {
     title: `Scale ${name}`,
     verb: "Scale",
     body: () => [
-      h(
-        "p",
-        prose(`It has ${count(replicas, "replica")}. The next \`ctl apply\` sets the Compose file's number again.`),
-      ),
+      h("p", prose(`It has ${count(replicas, "replica")}. ${later}`)),
       h("label.field", "Replicas", h("input", { ...field, value: text })),
     ],
     command: () => (/^\d+$/.test(text) ? ctl("scale", `${name}=${Number(text)}`) : ""),
@@ -106,19 +112,17 @@ function changeLifecycle(key, verb) {
   });
 }
 
-/** @param {Api.ServiceKey} key @param {"Pause" | "Resume"} verb */
+/** @param {Api.ServiceKey} key @param {keyof typeof STEERING} verb */
 export function steerUpdate(key, verb) {
-  const pauses = verb === "Pause";
+  const [action, effect, result] = STEERING[verb];
   confirmChange({
     title: `${verb} the update of ${fullName(key)}`,
     verb,
-    body: () =>
-      h("p", pauses ? "No further slots are updated." : "The update continues, and ignores the failures so far."),
+    body: () => h("p", effect),
     command: () => ctl("rollout", verb.toLowerCase(), fullName(key)),
     async send(request) {
-      const action = pauses ? "ROLLOUT_ACTION_PAUSE" : "ROLLOUT_ACTION_RESUME";
       await call("Control/SteerRollout", { request, service: key, action });
-      return pauses ? "The update is paused." : "The update continues.";
+      return result;
     },
   });
 }

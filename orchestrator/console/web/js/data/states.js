@@ -7,7 +7,7 @@ const STATES = {
   warn: "warning degraded paused rolling-back rolled-back behind skipped missed abandoned unknown",
   busy: "starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun",
   good: "running ready done complete succeeded in-use given",
-  idle: "stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced",
+  idle: "sleeping stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced",
 };
 const ORDER = /** @type {Tone[]} */ (Object.keys(STATES));
 const TONES = new Map(ORDER.flatMap((tone) => STATES[tone].split(/\s+/).map((state) => [state, tone])));

@@ -27,7 +27,7 @@ export function hasUpdate({ rollout }) {
 /** @param {Api.Service} service */
 export function rolloutCard({ key, rollout }) {
   if (!rollout) return undefined;
-  const { slots } = rollout;
+  const { slots, canary } = rollout;
   const done = slots.filter((slot) => slot.state === "done").length;
   // Of many slots, those around the first unfinished one are shown.
   const first = Math.max(0, Math.min(slots.findIndex((slot) => slot.state !== "done") - 2, slots.length - SLOTS_MAX));
@@ -45,15 +45,19 @@ export function rolloutCard({ key, rollout }) {
     h(
       "div.title",
       h(
-        "div.grow",
+        "div.titles",
         h("h3", link(serviceAddress(key), key.service), goal),
         h("small", `${figure(done)} of ${count(slots.length, "slot")} done · began `, age(rollout.began_at_unix_ms)),
       ),
       state(rollout.state === "running" ? "updating" : rollout.state),
+      canSteer && canary && button("Promote", () => steerUpdate(key, "Promote"), "start"),
+      canSteer && canary && button("Abort", () => steerUpdate(key, "Abort"), "undo"),
       canSteer && button(verb, () => steerUpdate(key, verb), verb === "Pause" ? "pause" : "start"),
     ),
     h("ol.slots", { "aria-label": `Slots of ${key.service}` }, slots.slice(first, first + SLOTS_MAX).map(slotTile)),
     slots.length > SLOTS_MAX && aside(`${count(slots.length - SLOTS_MAX, "other slot")} not shown.`),
+    canary && h("p", `The new version gets ${canary.percent}% of the requests: ${canary.summary}.`),
+    lines(rollout.canary_results.slice(-3)),
     rollout.cause && h("p", prose(rollout.cause)),
     lines(causes, 3),
     rollout.stop_first && aside(`Old tasks stop first: ${rollout.stop_first}`),

@@ -59,6 +59,8 @@ function definition(service, container) {
     facts({
       Schedule: service.job && scheduleOf(service.job),
       "Next run": age(service.job?.next_unix_ms),
+      Scaling: service.scaling && `${service.scaling.min} to ${service.scaling.max} replicas`,
+      "Last scaled": service.scaling?.last_change,
       Image: literal(service.image),
       Command: literal(shellLine([...entrypoint, ...command])),
       User: literal(user),

@@ -64,6 +64,7 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::ChangeVolume { .. }
             | Command::GrantVolume { .. }
             | Command::StepJobs { .. }
+            | Command::StepLoad { .. }
             | Command::ChangeCopies { .. }
     );
     let why = "the cluster was restored and has not taken over what runs; run `ctl cluster adopt` first";

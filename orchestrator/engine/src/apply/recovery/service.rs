@@ -14,7 +14,7 @@ use proto_model::spec::{
     Connectivity, Constraint, Failover, NetworkAttachment, OnLost, PortMode, PortSpec, ServiceMode, ServiceSpec,
 };
 
-use crate::model::{FoundTask, Lifecycle, Rollout, RolloutState, Service, Task};
+use crate::model::{FoundTask, Lifecycle, Rollout, RolloutState, Scaling, Service, Task};
 use crate::networks;
 use crate::routes::Obstacles;
 use crate::slot_set::slot_of;
@@ -51,6 +51,7 @@ pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
         modified: state.revision,
         address: None,
         names_since: None,
+        scaling: None,
     }
 }
 
@@ -62,7 +63,8 @@ pub(super) fn follow_tasks(state: &mut State, before: &State, key: &ServiceKey, 
     let resumed = state.recovery().and_then(|recovery| recovery.resumed);
     let is_settled = known.zip(resumed).is_some_and(|(known, resumed)| known.modified > resumed);
     if !is_settled && !tasks.iter().map(|task| task.id).eq(earlier.iter().map(|task| task.id)) {
-        take_container(&mut service, &tasks);
+        let proven = without_canary(&service, &tasks);
+        take_container(&mut service, &proven);
         take_count(&mut service, &tasks, &earlier);
     }
     if let Some(newest) = found.last().filter(|_| known.is_none() || resumed.is_none()) {
@@ -82,6 +84,15 @@ pub(super) fn follow_tasks(state: &mut State, before: &State, key: &ServiceKey, 
 
 fn wanted<'a>(state: &'a State, key: &'a ServiceKey) -> Vec<&'a Task> {
     state.tasks_of(key).filter(|task| task.is_wanted()).map(|task| &**task).collect()
+}
+
+/// Leaves out the version of a canary that the backup does not know, so that adoption aborts it instead of promoting it.
+fn without_canary<'a>(service: &Service, tasks: &[&'a Task]) -> Vec<&'a Task> {
+    let first_slot = || tasks.iter().filter(|task| task.slot.0 == 1 && task.is_satisfied()).map(|task| &task.spec_hash);
+    let is_tried =
+        |new: &&String| service.spec.canary.is_some() && **new != service.spec_hash && first_slot().next() != Some(new);
+    let tried = first_slot().next_back().filter(is_tried);
+    tasks.iter().filter(|task| Some(&task.spec_hash) != tried).copied().collect()
 }
 
 /// If the newest task is of another version, the service becomes that of the newest one that works.
@@ -108,7 +119,9 @@ fn take_count(service: &mut Service, tasks: &[&Task], earlier: &[&Task]) {
     };
     service.lifecycle = Lifecycle::Started;
     service.removing &= tasks.iter().all(|task| earlier.iter().any(|known| known.id == task.id));
-    if !service.is_global() && (slots > service.spec.replicas || Some(slots) < highest(earlier)) {
+    if service.spec.scale.is_some() {
+        service.scaling = Some(Arc::new(Scaling { replicas: slots, ..Scaling::default() }));
+    } else if !service.is_global() && (slots > service.spec.replicas || Some(slots) < highest(earlier)) {
         Arc::make_mut(&mut service.spec).replicas = slots;
     }
 }
@@ -195,6 +208,7 @@ fn keep_mixed_versions(state: &State, service: &mut Service, tasks: &[&Task]) {
         failed: BTreeMap::new(),
         unplaced: BTreeMap::new(),
         ended_at: None,
+        canary: None,
     });
 }
 

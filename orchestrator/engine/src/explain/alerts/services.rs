@@ -16,6 +16,9 @@ use crate::placement::filter::check_eligible;
 use crate::slot_set::SlotSet;
 use crate::state::State;
 
+/// Longer than the minute for which one burst of load keeps a service at its limit.
+const AT_LIMIT_MS: u64 = 120_000;
+
 /// The kind, severity and delay of a condition, and what it says of the service.
 type Trouble = ((AlertKind, Severity, u64), String);
 
@@ -52,7 +55,8 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
     let (grade, what) = crash_loop(state, service, moment)
         .or_else(|| shortage(state, service))
         .or_else(|| stuck(service))
-        .or_else(|| port(state, service))?;
+        .or_else(|| port(state, service))
+        .or_else(|| scale_limit(service))?;
     let told = explain::why(state, key, None, moment.wall)?;
     let command = format!("ctl why {key}");
     let next = if told.next == explain::NOTHING_TO_DO { format!("see `ctl logs {key}`") } else { told.next };
@@ -83,6 +87,11 @@ fn shortage(state: &State, service: &Service) -> Option<Trouble> {
     let is_lost = state.tasks_of(&service.key).any(|task| task.is_wanted() && lost::is_lost(state, task));
     let delay_ms = if (has_failed || is_lost) && !is_copied { OUTAGE_MS } else { PATIENT_MS };
     Some(((NoReadyTask, Critical, delay_ms), "has no ready task".to_owned()))
+}
+
+fn scale_limit(service: &Service) -> Option<Trouble> {
+    explain::scaling::limit(service)?;
+    Some(((AlertKind::ScaleLimit, Warning, AT_LIMIT_MS), "cannot grow with its load".to_owned()))
 }
 
 fn stuck(service: &Service) -> Option<Trouble> {

@@ -1,0 +1,63 @@
+//! `ctl quota`.
+
+use clap::{ArgGroup, Args as ClapArgs, Subcommand};
+
+use super::project::SettingsListArgs;
+use crate::name::kind::NameKind;
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = QUOTA_HELP)]
+pub struct QuotaArgs {
+    #[command(subcommand)]
+    pub command: QuotaCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum QuotaCommand {
+    /// Change a project's priority or limits; needs an admin
+    Set(QuotaSetArgs),
+    /// List the priorities and limits, and what counts against them
+    #[command(alias = "ls")]
+    List(SettingsListArgs),
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(group(ArgGroup::new("setting").required(true).multiple(true)))]
+#[command(override_usage = "ctl quota set [OPTIONS] <PROJECT>")]
+pub struct QuotaSetArgs {
+    /// The project; it need not exist yet
+    #[arg(add = NameKind::Projects)]
+    pub project: String,
+    /// Projects with a lower one yield when capacity is short; all start at 0
+    #[arg(long, value_name = "N", allow_negative_numbers = true, group = "setting")]
+    pub priority: Option<i32>,
+    /// The most replicas of all its services, or `none`
+    #[arg(long, value_name = "N", value_parser = |text: &str| limit(text, count), group = "setting")]
+    pub replicas: Option<QuotaLimit>,
+    /// The sum of its replicas' CPU limits, or `none`
+    #[arg(long, value_name = "N", value_parser = |text: &str| limit(text, compose::cpu_millis), group = "setting")]
+    pub cpus: Option<QuotaLimit>,
+    /// The sum of its replicas' memory limits, such as 8g, or `none`
+    #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, compose::bytes), group = "setting")]
+    pub memory: Option<QuotaLimit>,
+}
+
+/// `None` removes the limit.
+#[derive(Debug, Clone, Copy)]
+pub struct QuotaLimit(pub Option<u64>);
+
+fn limit(text: &str, parse: fn(&str) -> Result<u64, String>) -> Result<QuotaLimit, String> {
+    (text != "none").then(|| parse(text)).transpose().map(QuotaLimit)
+}
+
+fn count(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| "write a whole number, or `none`".to_owned())
+}
+
+const QUOTA_HELP: &str = "\
+Examples:
+  ctl quota set shop --priority 10
+  ctl quota set staging --replicas 20 --cpus 4 --memory 8g
+  ctl quota list
+
+An autoscaled service counts with its `max`. A lower quota stops no container.";

@@ -1,0 +1,107 @@
+//! Keeps a project within its quota.
+//!
+//! A service counts with the most replicas that it may have, so autoscaling never meets the quota. A project that is
+//! over a lowered quota can still be changed, but cannot grow.
+
+use proto_model::id::{ProjectName, ServiceName};
+use proto_model::spec::{ProjectSpec, ServiceMode, ServiceSpec};
+
+use super::problem;
+use crate::model::{Quota, Service};
+use crate::outcome::FieldProblem;
+use crate::placement::filter::{Bytes, Cpus, check_eligible};
+use crate::state::State;
+
+struct Resource {
+    /// As in `ctl quota set --NAME`.
+    name: &'static str,
+    allowed: fn(&Quota) -> Option<u64>,
+    /// What one replica may use; `None` if it has no limit.
+    of_replica: fn(&ServiceSpec) -> Option<u64>,
+    in_words: fn(u64) -> String,
+}
+
+const RESOURCES: [Resource; 3] = [
+    Resource {
+        name: "replicas",
+        allowed: |q| q.replicas,
+        of_replica: |_| Some(1),
+        in_words: |n| format!("{n} replicas"),
+    },
+    Resource {
+        name: "cpus",
+        allowed: |quota| quota.cpu_millis,
+        of_replica: |s| Some(s.container.limits.cpu_millis.filter(|n| *n > 0)?.max(s.reservations.cpu_millis)),
+        in_words: |millis| format!("{} CPUs", Cpus(millis)),
+    },
+    Resource {
+        name: "memory",
+        allowed: |quota| quota.memory_bytes,
+        of_replica: |s| Some(s.container.limits.memory_bytes.filter(|n| *n > 0)?.max(s.reservations.memory_bytes)),
+        in_words: |bytes| format!("{} of memory", Bytes(bytes)),
+    },
+];
+
+/// A service, and how many replicas of it count.
+type Claim<'a> = (&'a ServiceName, &'a ServiceSpec, u64);
+
+/// It is apart from the other rules, because an automatic rollback must not fail for it.
+pub(crate) fn admit(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
+    check(state, &spec.name, || claims(state, spec))
+}
+
+/// For `ctl run`, which adds one container like those of `original`.
+pub(crate) fn admit_one_off(state: &State, original: &Service) -> Option<FieldProblem> {
+    let project = &original.key.project;
+    check(state, project, || [present(state, project), vec![(&original.key.service, &*original.spec, 1)]].concat())
+}
+
+/// The replicas, CPU and memory that count against the project's quota now.
+pub fn used(state: &State, project: &ProjectName) -> [u64; 3] {
+    RESOURCES.map(|resource| sum(&resource, &present(state, project)))
+}
+
+pub(crate) fn describe(quota: &Quota) -> String {
+    let limits = RESOURCES.iter().filter_map(|resource| (resource.allowed)(quota).map(resource.in_words));
+    Vec::from_iter([format!("priority {}", quota.priority)].into_iter().chain(limits)).join(", ")
+}
+
+fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Claim<'a>>) -> Option<FieldProblem> {
+    let quota = state.quota(project);
+    RESOURCES.iter().find_map(|resource @ Resource { name, in_words, .. }| {
+        let (allowed, before, after) = ((resource.allowed)(&quota)?, present(state, project), wanted());
+        let [had, has] = [&before, &after].map(|claims| claims.iter().filter(|c| (resource.of_replica)(c.1).is_none()));
+        if has.clone().map(|claim| claim.2).sum::<u64>() > had.map(|claim| claim.2).sum() {
+            let (service, ..) = has.min_by_key(|claim| before.contains(claim))?;
+            let message = format!("the project has a quota of {}, so `{service}` needs a limit", in_words(allowed));
+            let hint = format!("write `deploy.resources.limits.{name}`; for a job, `cpus` and `mem_limit`");
+            return Some(problem(&format!("services.{service}"), &message, &hint));
+        }
+        let total = Some(sum(resource, &after)).filter(|total| *total > allowed.max(sum(resource, &before)))?;
+        let message = format!("the project could use {}, and its quota is {}", in_words(total), in_words(allowed));
+        let hint = format!("ask for less, or have an admin raise it: `ctl quota set {project} --{name} LIMIT`");
+        Some(problem("services", &message, &hint))
+    })
+}
+
+fn present<'a>(state: &'a State, project: &ProjectName) -> Vec<Claim<'a>> {
+    state.project(project).map(|project| claims(state, project.spec())).unwrap_or_default()
+}
+
+/// The services of `spec`, and the containers of `ctl run` that have not exited. A job counts as one run.
+fn claims<'a>(state: &'a State, spec: &'a ProjectSpec) -> Vec<Claim<'a>> {
+    let count = |service: &ServiceSpec| match &service.job {
+        Some(job) if !job.every_node => 1,
+        None if service.mode == ServiceMode::Replicated => service.replicas_max().into(),
+        _ => state.nodes().filter(|node| check_eligible(service, node).is_ok()).count() as u64,
+    };
+    let has_exited = |s: &Service| state.tasks_of(&s.key).any(|task| task.is_complete() || s.gave_up(task));
+    let one_offs = state.services_of(&spec.name).filter(|s| s.is_one_off() && state.job_run(&s.key).is_none());
+    let running = one_offs.filter(|s| !s.removing && !has_exited(s)).map(|s| (&s.key.service, &*s.spec, 1));
+    spec.services.iter().map(|(name, service)| (name, service, count(service))).chain(running).collect()
+}
+
+fn sum(resource: &Resource, claims: &[Claim<'_>]) -> u64 {
+    let each = claims.iter().map(|(_, spec, count)| (resource.of_replica)(spec).unwrap_or(0).saturating_mul(*count));
+    each.fold(0, u64::saturating_add)
+}

@@ -1,0 +1,119 @@
+//! Decides from the load that nodes report: how many replicas a service gets, and whether a canary is good.
+//!
+//! # Flow
+//! `policy` tells nodes what to measure. The leader gives their reports to an `Observer`, asks it for steps a few times
+//! a second, and proposes those. `readings` adds a service's reports up, `autoscaler` turns them into a count, and
+//! `canary` paces the steps of an update, whose answers `comparison` judges.
+//!
+//! # Guarantees
+//! Only decisions enter the log. A new leader starts with an empty `Observer`, so it waits a full period before it
+//! shrinks a service, and repeats the present canary step. Missing reports never remove a replica.
+
+mod autoscaler;
+mod canary;
+pub mod comparison;
+mod readings;
+
+use proto_model::id::{NodeId, ServiceKey};
+use proto_model::load::{LoadPolicy, LoadReport, TrafficSplit};
+use proto_model::revision::Time;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::{CanaryPhase, LoadStep, ScaleLimit, Service};
+use crate::state::State;
+use autoscaler::Autoscaler;
+use canary::CanaryWatch;
+
+/// Keeps a command well below the limit of a log entry. The other decisions are made again.
+const STEPS_MAX: usize = 200;
+
+/// What the leader remembers of the reports.
+#[derive(Debug, Default)]
+pub struct Observer {
+    autoscalers: BTreeMap<ServiceKey, Autoscaler>,
+    canaries: BTreeMap<ServiceKey, CanaryWatch>,
+    to_wake: BTreeSet<ServiceKey>,
+}
+
+impl Observer {
+    /// Takes a node's report. Returns whether a client waits for the next `steps`.
+    pub fn report(&mut self, state: &State, node: NodeId, report: LoadReport, now: Time) -> bool {
+        // A node may have served a request just before it learned that the service sleeps.
+        let used = report.services.iter().filter(|load| load.is_used).map(|load| &load.service);
+        let is_asleep = |key: &&ServiceKey| state.service(key).is_some_and(|service| service.is_asleep());
+        self.to_wake.extend(used.chain(&report.wake).filter(is_asleep).cloned());
+        for load in report.services {
+            if let Some(watch) = self.canaries.get_mut(&load.service) {
+                watch.report(&load, now);
+            }
+            if let Some(autoscaler) = self.autoscalers.get_mut(&load.service) {
+                autoscaler.report(node, load, now);
+            }
+        }
+        !self.to_wake.is_empty()
+    }
+
+    pub fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, LoadStep)> {
+        let Observer { mut autoscalers, mut canaries, to_wake } = std::mem::take(self);
+        let wake = || LoadStep::Scale { from: 0, to: 1, cause: "a client asked for it".to_owned() };
+        let mut steps = Vec::from_iter(to_wake.into_iter().map(|key| (key, wake())));
+        for service in
+            state.services().filter(|service| !state.is_paused() && service.is_active() && !service.is_asleep())
+        {
+            let key = &service.key;
+            if let Some(scale) = &service.spec.scale {
+                let mut autoscaler = autoscalers.remove(key).unwrap_or_else(|| Autoscaler::new(now));
+                steps.extend(autoscaler.step(state, service, scale, now).map(|step| (key.clone(), step)));
+                self.autoscalers.insert(key.clone(), autoscaler);
+            }
+            if let Some(canary) = service.open_canary() {
+                let mut watch = canaries.remove(key).unwrap_or_default();
+                let step = watch.step(state, service, canary, now);
+                steps.extend(step.map(|step| (key.clone(), LoadStep::Canary { round: canary.round, step })));
+                self.canaries.insert(key.clone(), watch);
+            }
+        }
+        steps.truncate(STEPS_MAX);
+        steps
+    }
+
+    /// Whether only a change of State or a waiting client can lead to a step.
+    pub fn is_idle(&self) -> bool {
+        self.autoscalers.is_empty() && self.canaries.is_empty()
+    }
+
+    /// The present figures of a service, as lines for `ctl why`.
+    pub fn describe(&self, state: &State, key: &ServiceKey, now: Time) -> Vec<String> {
+        let Some(service) = state.service(key).filter(|service| !service.is_asleep()) else { return Vec::new() };
+        let scaled = self.autoscalers.get(key).zip(service.spec.scale.as_ref());
+        let mut lines = scaled.map(|(own, scale)| own.describe(state, service, scale, now)).unwrap_or_default();
+        lines.extend(self.canaries.get(key).zip(service.open_canary()).and_then(|(own, c)| own.describe(c, now)));
+        lines
+    }
+}
+
+/// What nodes do for this service; `None` if nothing.
+pub(crate) fn policy(state: &State, service: &Service) -> Option<LoadPolicy> {
+    // After a step of 100 percent, no request returns to the old tasks before they stop.
+    let canary = service.canary().filter(|canary| canary.phase != CanaryPhase::Promoted || canary.percent == 100);
+    let split = canary.map(|canary| {
+        let new = state.tasks_of(&service.key).filter(|task| canary.unproven.contains(&task.spec_hash));
+        TrafficSplit { round: canary.round.0, percent: canary.percent, new_tasks: new.map(|task| task.id).collect() }
+    });
+    let scale = service.spec.scale.as_ref();
+    (service.is_active() && (scale.is_some() || split.is_some())).then(|| LoadPolicy {
+        measures_cpu: scale.is_some_and(|scale| scale.cpu_millis.is_some()),
+        metric: scale.and_then(|scale| scale.metric.clone()),
+        can_sleep: service.spec.can_sleep(),
+        is_asleep: service.is_asleep(),
+        split,
+    })
+}
+
+pub fn describe_limit(service: &Service, limit: &ScaleLimit) -> String {
+    match limit {
+        ScaleLimit::Max => format!("its load needs more replicas than its `max` of {}", service.spec.replicas_max()),
+        ScaleLimit::Canary => "its load needs more replicas, which it gets after its canary steps".to_owned(),
+        ScaleLimit::Capacity(why) => format!("its load needs another replica, and {why}"),
+    }
+}

@@ -1,0 +1,68 @@
+//! The commands of autoscaling, canary updates and quotas, known since version 11, under the names of their fixtures.
+
+use orchestrator_engine::model::{CanaryStep, LoadStep, Quota, ScaleLimit, SettingsChange};
+use orchestrator_engine::{Command, Leases, Stamped, State, Steer, apply, reconcile};
+use proto::id::ServiceKey;
+use proto::load::Answers;
+use proto::revision::{Revision, Time, Wall};
+use proto::spec::{CanarySpec, ContainerSpec, ProjectSpec, ScaleSpec, ServiceSpec};
+use proto::task_state::{Phase, TaskStatus};
+
+use super::sample::every_command;
+
+/// The commands, and a State with a quota and a service that is autoscaled and in a canary update.
+pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
+    let (commands, mut state, now) = (commands(), State::empty(), Time(1_000));
+    let run = |state: &mut State, command| {
+        apply(state, &Stamped { at: now, wall: Wall(2_000), request: None, by: None, command });
+    };
+    let mut known = every_command().into_iter().map(|(_, command)| command);
+    let [bootstrap, node] =
+        [known.next(), known.find(|c| matches!(c, Command::RegisterNode { .. }))].map(Option::unwrap);
+    [bootstrap, Command::RaiseVersion { to: 11 }, node, release("app:1")].into_iter().for_each(|c| run(&mut state, c));
+    let plan = reconcile(&state, &Leases::new_term(&state, now), now);
+    run(&mut state, Command::ApplyPlan { plan });
+    let task = state.tasks().next().expect("it was placed").clone();
+    let status = TaskStatus { phase: Phase::Running, incarnation: 1, sequence: 1, ..TaskStatus::default() };
+    run(&mut state, Command::ReportStatuses { node: task.node, reports: vec![(task.id, status)] });
+    commands.iter().take(3).for_each(|(_, command)| run(&mut state, command.clone()));
+    assert!(state.services().all(|service| service.replicas() == 2 && service.open_canary().is_some()));
+    (commands, state)
+}
+
+fn web() -> ServiceKey {
+    "shop/web".parse().unwrap()
+}
+
+fn release(image: &str) -> Command {
+    let service = ServiceSpec {
+        container: ContainerSpec { image: image.to_owned(), ..ContainerSpec::default() }.into(),
+        scale: Some(ScaleSpec { min: 1, max: 2, cpu_millis: Some(700), ..ScaleSpec::default() }),
+        canary: Some(CanarySpec { steps: vec![0, 100], each_ms: 60_000, manual: true }),
+        ..ServiceSpec::default()
+    };
+    let (services, (volumes, networks, directories, copies)) = ([(web().service, service)].into(), Default::default());
+    let spec = Box::new(ProjectSpec { name: web().project, services, volumes, networks, directories, copies });
+    Command::PutProject { spec, expected_release: None, prune: false }
+}
+
+fn commands() -> Vec<(&'static str, Command)> {
+    let baseline = Answers { total: 3, failed: 1, by_latency: vec![0, 2] };
+    let canary = |step| LoadStep::Canary { round: Revision(1), step };
+    let steps = [
+        LoadStep::Scale { from: 1, to: 2, cause: "load".to_owned() },
+        LoadStep::Limit(Some(ScaleLimit::Capacity("full".to_owned()))),
+        LoadStep::Limit(Some(ScaleLimit::Max)),
+        canary(CanaryStep::Begin { baseline: baseline.clone() }),
+        canary(CanaryStep::Pass { result: "passed".to_owned(), baseline }),
+        canary(CanaryStep::Reject { cause: "errors".to_owned() }),
+    ];
+    let quota = Quota { priority: -1, replicas: Some(2), cpu_millis: Some(3), memory_bytes: Some(4) };
+    vec![
+        ("put-scaled-project", release("app:2")),
+        ("step-load", Command::StepLoad { steps: steps.map(|step| (web(), step)).into() }),
+        ("set-quota", Command::ChangeSettings { project: Some(web().project), change: SettingsChange::Quota(quota) }),
+        ("promote-canary", Command::SteerRollout { service: web(), how: Steer::Promote { full: true } }),
+        ("abort-canary", Command::SteerRollout { service: web(), how: Steer::Abort }),
+    ]
+}

@@ -1,0 +1,40 @@
+//! Checks canary updates and autoscaling for problems that a Compose file does not show.
+
+use proto::id::{ServiceKey, ServiceName};
+use proto::node::FEATURE_LOAD;
+use proto::spec::{ProjectSpec, ServiceSpec};
+
+use crate::engine::State;
+use crate::engine::outcome::FieldProblem;
+
+pub(super) fn check(spec: &ProjectSpec, state: &State) -> Vec<FieldProblem> {
+    let problem = |(name, service): (&ServiceName, &ServiceSpec)| {
+        let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
+        let (message, hint) = old_agent(state).or_else(|| volume_of_image(state, &key, service))?;
+        Some(FieldProblem { field: format!("services.{name}.x-wherry.update"), message, hint })
+    };
+    spec.services.iter().filter(|(_, service)| service.canary.is_some()).filter_map(problem).collect()
+}
+
+/// Autoscaling is only held back by such a node.
+pub(super) fn notice(spec: &ProjectSpec, state: &State) -> Option<String> {
+    let (why, _) = spec.services.values().find(|service| service.scale.is_some()).and_then(|_| old_agent(state))?;
+    Some(format!("{why}, so no service shrinks or sleeps until you upgrade it"))
+}
+
+fn old_agent(state: &State) -> Option<(String, String)> {
+    let node = state.nodes().find(|node| node.is_up() && !node.info.features.contains(FEATURE_LOAD))?;
+    Some((
+        format!("the agent of {} is too old to measure and split requests", node.info.hostname),
+        "upgrade it".to_owned(),
+    ))
+}
+
+fn volume_of_image(state: &State, key: &ServiceKey, service: &ServiceSpec) -> Option<(String, String)> {
+    let mut paths = state.tasks_of(key).flat_map(|task| task.status.volumes.keys());
+    let path = paths.find(|path| !service.container.covers(path))?;
+    Some((
+        format!("the old and the new version cannot run side by side: both write to the volume at `{path}`"),
+        format!("remove `canary` or `blue_green`; if the files there need not be kept, write `tmpfs: [{path}]`"),
+    ))
+}

@@ -1,0 +1,79 @@
+//! Scales services and judges canaries while this server leads: gives `engine/load` the nodes' reports and the time,
+//! and proposes its steps.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use proto::id::{NodeId, ServiceKey};
+use proto::load::LoadReport;
+use proto::revision::Time;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::engine::load::Observer;
+use crate::engine::{Command, State};
+use crate::leading;
+use crate::raft::RaftHandle;
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone)]
+pub struct LoadControl {
+    raft: RaftHandle,
+    observer: Arc<Mutex<Observer>>,
+    /// A client waits for a sleeping service.
+    urgent: Arc<Notify>,
+}
+
+impl LoadControl {
+    pub fn new(raft: RaftHandle) -> LoadControl {
+        LoadControl { raft, observer: Arc::default(), urgent: Arc::default() }
+    }
+
+    pub fn report(&self, state: &State, node: NodeId, report: LoadReport) {
+        if self.observer().report(state, node, report, self.now(state)) {
+            self.urgent.notify_one();
+        }
+    }
+
+    /// The present figures of a service, as lines for `ctl why`.
+    pub fn describe(&self, state: &State, key: &ServiceKey) -> Vec<String> {
+        self.observer().describe(state, key, self.now(state))
+    }
+
+    pub async fn run(self, stop: CancellationToken) {
+        leading::in_each_term(&self.raft, stop, || self.lead()).await;
+    }
+
+    async fn lead(&self) {
+        *self.observer() = Observer::default();
+        let mut states = self.raft.state();
+        loop {
+            let state = states.borrow_and_update().clone();
+            let steps = self.observer().steps(&state, self.now(&state));
+            drop(state);
+            if !steps.is_empty()
+                && let Err(status) = leading::commit(&self.raft, Command::StepLoad { steps }).await
+            {
+                tracing::debug!(cause = status.message(), "the decisions about load were not recorded");
+            }
+            let is_idle = self.observer().is_idle();
+            let next = async {
+                tokio::time::sleep(LOOK_EVERY).await;
+                !is_idle || states.changed().await.is_ok()
+            };
+            tokio::select! {
+                goes_on = next => if !goes_on { return },
+                () = self.urgent.notified() => {}
+            }
+        }
+    }
+
+    fn now(&self, state: &State) -> Time {
+        self.raft.now().unwrap_or(state.clock())
+    }
+
+    fn observer(&self) -> MutexGuard<'_, Observer> {
+        self.observer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

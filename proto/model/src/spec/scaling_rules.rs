@@ -1,0 +1,252 @@
+//! Which services can be autoscaled, have canary updates, or have affinities. `ctl check` and the server both ask here.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use super::{
+    BLUE_GREEN_STEPS, CanarySpec, Collision, EndpointMode, Mount, MountSource, PortMode, ProjectSpec, RestartPolicy,
+    ScaleMetric, ScaleSpec, ServiceMode, ServiceSpec, UpdateOrder,
+};
+use crate::duration::age;
+use crate::id::ServiceName;
+use crate::limits::REPLICAS_MAX;
+
+const DAY_MS: u64 = 86_400_000;
+/// Nodes need a few seconds to tell an open connection from a health check.
+const QUIET_MS: RangeInclusive<u64> = 10_000..=7 * DAY_MS;
+const STEP_MS: RangeInclusive<u64> = 3_000..=DAY_MS;
+const STEPS_MAX: usize = 20;
+const AFFINITIES_MAX: usize = 32;
+const METRIC_TEXT_MAX_BYTES: usize = 256;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScalingProblem {
+    pub service: ServiceName,
+    /// The path below the service's `x-wherry`.
+    pub key: &'static str,
+    pub message: String,
+    pub hint: String,
+}
+
+/// A key, a message and a hint.
+type Fault = (&'static str, String, String);
+
+impl ScalingProblem {
+    /// The path in the Compose file.
+    pub fn field(&self) -> String {
+        format!("services.{}.x-wherry.{}", self.service, self.key)
+    }
+}
+
+pub fn scaling_problems(spec: &ProjectSpec) -> Vec<ScalingProblem> {
+    let mut problems = Vec::new();
+    for (name, service) in &spec.services {
+        let scale = service.scale.as_ref().and_then(|scale| {
+            of_range(service, scale)
+                .or_else(|| of_targets(service, scale))
+                .or_else(|| of_replication(spec, name, service, scale))
+                .or_else(|| of_sleep(service, scale))
+        });
+        let canary =
+            service.canary.as_ref().and_then(|canary| of_steps(canary).or_else(|| of_overlap(service, canary)));
+        let faults = [scale, canary, of_affinity(spec, name, service)].into_iter().flatten();
+        problems.extend(faults.map(|(key, message, hint)| ScalingProblem {
+            service: name.clone(),
+            key,
+            message,
+            hint,
+        }));
+    }
+    problems
+}
+
+fn fault(key: &'static str, message: impl Into<String>, hint: impl Into<String>) -> Option<Fault> {
+    Some((key, message.into(), hint.into()))
+}
+
+fn of_time(key: &'static str, ms: u64, range: RangeInclusive<u64>) -> Option<Fault> {
+    let hint = format!("write a time from {} to {}h", age(*range.start()), range.end() / 3_600_000);
+    fault(key, "this time is out of range", hint).filter(|_| !range.contains(&ms))
+}
+
+fn of_range(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
+    let (min, max, first) = (scale.min, scale.max, service.replicas);
+    if service.mode == ServiceMode::Global || service.job.is_some() {
+        fault("scale", "a global service or a job has no replica count to scale", "remove `scale`")
+    } else if !(1..=REPLICAS_MAX).contains(&max) {
+        fault("scale.max", format!("`max` must be from 1 to {REPLICAS_MAX}"), "write the most replicas that may run")
+    } else if min > max {
+        fault("scale.min", format!("`min` is {min}, which is above `max` ({max})"), "lower `min`, or raise `max`")
+    } else if !(min.max(1)..=max).contains(&first) {
+        let message = format!("the service must start with {} to {max} replicas, not {first}", min.max(1));
+        fault("scale", message, "remove `deploy.replicas`")
+    } else {
+        of_time("scale.idle", scale.idle_ms(), QUIET_MS)
+            .or_else(|| of_time("scale.shrink_after", scale.shrink_after_ms(), QUIET_MS))
+    }
+}
+
+fn of_targets(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
+    let cpu = scale.cpu_millis.zip(service.container.limits.cpu_millis);
+    if !scale.has_target() && scale.max > scale.min.max(1) {
+        fault("scale", "nothing says when to add replicas", "write `cpu`, `requests` or `metric`")
+    } else if scale.cpu_millis == Some(0) || scale.requests == Some(0) {
+        fault("scale", "a target cannot be 0", "write the load that one replica should carry")
+    } else if cpu.is_some_and(|(target, limit)| u128::from(target) * 10 > u128::from(limit) * 8) {
+        let message = "`cpu` counts cores, and the service's CPU limit keeps a replica from clearly exceeding it";
+        fault("scale.cpu", message, "write at most 80% of the limit, or raise the limit")
+    } else if scale.requests.is_some() && service.routes.is_empty() {
+        let message = "only the gateway counts requests, and the service has no route";
+        fault("scale.requests", message, "scale by `cpu` or `metric`, or add a route with `x-wherry.http`")
+    } else {
+        of_metric(scale.metric.as_ref()?)
+    }
+}
+
+fn of_metric(metric: &ScaleMetric) -> Option<Fault> {
+    let consists_of = |text: &str, is_valid: fn(&u8) -> bool| {
+        (1..=METRIC_TEXT_MAX_BYTES).contains(&text.len()) && text.as_bytes().iter().all(is_valid)
+    };
+    let is_name = |name: &String| consists_of(name, |byte| byte.is_ascii_alphanumeric() || b"_:".contains(byte));
+    if metric.target == 0 {
+        fault("scale.metric", "`target` must be at least 1", "write how much of it one replica should handle")
+    } else if !metric.path.starts_with('/') || !consists_of(&metric.path, u8::is_ascii_graphic) {
+        fault("scale.metric.path", "this is not the path of a URL", "write one such as `/metrics`")
+    } else if !metric.name.iter().all(is_name) {
+        fault(
+            "scale.metric.name",
+            "this is not the name of a metric",
+            "write one without labels, such as `queue_length`",
+        )
+    } else {
+        None
+    }
+}
+
+/// What keeps replicas from coming and going on any node.
+fn of_replication(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
+    let container = &service.container;
+    let local = |mount: &Mount| match mount.volume().or(mount.data_path()) {
+        Some(data) => (!service.is_shared_storage(data)).then(|| format!("`{data}`")),
+        None => (mount.source == MountSource::Anonymous).then(|| format!("the volume at `{}`", mount.target)),
+    };
+    let lends_network = spec.services.values().any(|other| other.container.isolation.network_of.as_ref() == Some(name));
+    if let Some(data) = container.mounts.iter().find_map(local) {
+        let hint =
+            "keep the data in another service, or name storage that all nodes share in `x-wherry.shared_storage`";
+        fault("scale", format!("a service with local data cannot be autoscaled, and {data} is on one node"), hint)
+    } else if lends_network || container.isolation.borrows_network() {
+        fault("scale", "a service that shares a network namespace cannot be autoscaled", "remove `network_mode`")
+    } else if scale.max > 1 && (container.container_name.is_some() || container.mac_address.is_some()) {
+        fault("scale", "several replicas cannot share one `container_name` or `mac_address`", "remove that key")
+    } else {
+        None
+    }
+}
+
+fn of_sleep(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
+    if scale.min > 0 {
+        return scale.idle_ms.and(fault(
+            "scale.idle",
+            "only a service with `min: 0` sleeps",
+            "write `min: 0`, or remove `idle`",
+        ));
+    }
+    let connectivity = service.connectivity.as_ref().filter(|c| c.endpoint_mode == EndpointMode::Vip);
+    let obstacle = match connectivity {
+        _ if scale.metric.is_some() => "no task would be left to report its `metric`",
+        _ if service.container.isolation.no_network => "it has no network",
+        _ if service.ports.iter().any(|port| port.mode == PortMode::Host) => {
+            "a port with `mode: host` closes with its task"
+        }
+        None => "with `endpoint_mode: dnsrr`, its name would have no address",
+        Some(c) if c.networks.values().any(|on| on.ipv4_address.is_some()) => {
+            "calls to an `ipv4_address` are not noticed"
+        }
+        Some(_) => return None,
+    };
+    fault("scale.min", format!("the service could not be woken: {obstacle}"), "write `min: 1`")
+}
+
+fn of_steps(CanarySpec { steps, each_ms, .. }: &CanarySpec) -> Option<Fault> {
+    let message = if !(1..=STEPS_MAX).contains(&steps.len()) {
+        format!("there must be from 1 to {STEPS_MAX} steps")
+    } else if !steps.is_sorted_by(|earlier, later| earlier < later) || steps.iter().any(|step| *step > 100) {
+        "each step must be larger than the one before, and at most 100%".to_owned()
+    } else if steps[0] == 100 {
+        "a first step of 100% leaves nothing to compare the new version with".to_owned()
+    } else {
+        let key = if *steps == BLUE_GREEN_STEPS { "update" } else { "update.canary.each" };
+        return of_time(key, *each_ms, STEP_MS);
+    };
+    fault("update.canary.steps", message, "write `steps: [10%, 50%]`, for example")
+}
+
+/// What keeps two versions from running side by side, each with its share.
+fn of_overlap(service: &ServiceSpec, canary: &CanarySpec) -> Option<Fault> {
+    let is_overruled =
+        |collision: &Collision| matches!(collision, Collision::HostPath(_)) && service.update.order.is_some();
+    let container = &service.container;
+    let obstacle = match service.collision().filter(|collision| !is_overruled(collision)) {
+        Some(collision) => collision.to_string(),
+        None if service.update.order == Some(UpdateOrder::StopFirst) => "it has `order: stop-first`".to_owned(),
+        None if service.failover.lease_ms().is_some() => "it has `on_lost: fence`".to_owned(),
+        None if container.mounts.iter().any(|mount| mount.source == MountSource::Anonymous) => {
+            "both write to an anonymous volume".to_owned()
+        }
+        None if container.isolation.borrows_network() => "with its `network_mode`, both have one address".to_owned(),
+        None => return of_traffic(service, canary),
+    };
+    let message = format!("the old and the new version cannot run side by side: {obstacle}");
+    fault("update", message, "remove `canary` or `blue_green`; the service then gets a rolling update")
+}
+
+fn of_traffic(service: &ServiceSpec, canary: &CanarySpec) -> Option<Fault> {
+    if service.mode == ServiceMode::Global || service.job.is_some() || service.restart == RestartPolicy::No {
+        let message = "only a replicated service that keeps running can try a release";
+        fault("update", message, "remove `canary` or `blue_green`")
+    } else if service.routes.is_empty() && canary.steps.iter().any(|step| !BLUE_GREEN_STEPS.contains(step)) {
+        let message = "only the gateway splits requests, and the service has no route";
+        fault("update", message, "write `blue_green: {}` instead, or add a route with `x-wherry.http`")
+    } else {
+        None
+    }
+}
+
+fn of_affinity(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec) -> Option<Fault> {
+    let rules = Some(&service.affinity).filter(|rules| !rules.is_empty())?;
+    if service.mode == ServiceMode::Global || service.job.is_some() {
+        return fault("placement", "only a replicated service can have these rules", "use placement constraints");
+    } else if rules.beside.len() + rules.away_from.len() > AFFINITIES_MAX {
+        return fault("placement", format!("at most {AFFINITIES_MAX} services can be named"), "use node labels");
+    } else if rules.away_from.contains(name) {
+        let hint = "write `max_replicas_per_node: 1` under `deploy.placement`";
+        return fault("placement.away_from", "a service cannot name itself", hint);
+    }
+    let mut avoided = rules.away_from.iter().filter_map(|other| spec.services.get_key_value(other));
+    if let Some((other, _)) = avoided.find(|(_, its)| its.job.is_some() || its.mode == ServiceMode::Global) {
+        let message = format!("`{other}` is a job or a global service, which cannot be kept away");
+        return fault("placement.away_from", message, "use placement constraints");
+    }
+    rules.beside.iter().filter_map(|other| spec.services.get_key_value(other)).find_map(|(other, its)| {
+        let message = if rules.away_from.contains(other) || its.affinity.away_from.contains(name) {
+            format!("`away_from` keeps `{other}` and `{name}` apart")
+        } else if its.job.is_some() || its.can_sleep() {
+            format!("`{other}` does not always run")
+        } else if waits_for(spec, other, name) {
+            format!("`{other}` has to be placed first, but waits for `{name}` through `beside` or `depends_on`")
+        } else {
+            return None;
+        };
+        fault("placement.beside", message, format!("remove `{other}` here"))
+    })
+}
+
+fn waits_for(spec: &ProjectSpec, first: &ServiceName, awaited: &ServiceName) -> bool {
+    let (mut seen, mut left) = (BTreeSet::from([first]), vec![first]);
+    while let Some(name) = left.pop() {
+        let next = spec.services.get(name).into_iter().flat_map(|s| s.depends_on.keys().chain(&s.affinity.beside));
+        left.extend(next.filter(|other| seen.insert(*other)));
+    }
+    seen.contains(awaited)
+}
