@@ -4,6 +4,7 @@
 //! One file per figure. It never asserts a bound, and prints both raw numbers of each comparison.
 
 mod api;
+mod awake;
 mod bare_session;
 mod doors;
 mod engine;
@@ -35,7 +36,7 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
     "api", "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network",
-    "routes", "shipping", "idle",
+    "routes", "awake", "shipping", "idle",
 ];
 
 fn main() -> ExitCode {
@@ -67,8 +68,10 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // `api`, `doors` and `routes` compare the program with itself, and `network` is mostly the kernel: a debug build tells something.
-    let is_ratio = parts.iter().all(|part| ["api", "doors", "routes", "network"].contains(&part.as_str()));
+    // `api`, `awake`, `doors` and `routes` compare the program with itself, `network` is mostly the kernel, and `replicas`
+    // mostly Docker: a debug build tells something.
+    let is_ratio =
+        parts.iter().all(|part| ["api", "awake", "doors", "routes", "network", "replicas"].contains(&part.as_str()));
     if cfg!(debug_assertions) && is_ratio {
         println!("built without optimisation");
     } else if cfg!(debug_assertions) {
@@ -121,6 +124,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "restart" => restart::run(report),
         "network" => network::run(report),
         "routes" => return routes::run(report),
+        "awake" => awake::run(report),
         "replicas" => replicas::run(report),
         "names" => return names::run(report),
         _ => return idle::run(report, minutes),

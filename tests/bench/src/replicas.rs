@@ -1,7 +1,8 @@
 //! 30 replicas on three hosts from the call to all running, against the engines alone making the like of them, in turns.
 //!
 //! Both sides: the same image and process, a static address on a bridge network of its own, a read-only file mounted.
-//! Both end at the last container's event `start`.
+//! Both end at the last container's event `start`. Two more sides use Docker's default bridge, which has no names and
+//! no static addresses: the engines alone, and Docker Swarm.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -25,35 +26,70 @@ const SCRIPT: &str = "exec sleep 1000000";
 
 pub fn run(report: &Report) {
     report.part("replicas: 30 on three hosts, from the call to running");
-    let (cluster, plain) = (Cluster::of(HOSTS, Engines::ClassicStore), Cluster::wired(HOSTS, Engines::ClassicStore));
-    for host in &plain.hosts {
+    let (cluster, mut plain) =
+        (Cluster::of(HOSTS, Engines::ClassicStore), Cluster::wired(HOSTS, Engines::ClassicStore));
+    for host in &mut plain.hosts {
+        host.engine.add_default_bridge();
         host.engine.docker(&["network", "create", "--subnet", "10.254.77.0/24", "plain"]);
         std::fs::write(host.engine.beside().join("resolv.conf"), "nameserver 10.254.77.1\n").expect("writable");
     }
-    let rounds = [(); ROUNDS].map(|()| (ours(&cluster.hosts), WIDTHS.map(|width| alone(&plain.hosts, width))));
+    form_swarm(&plain.hosts);
+    let round = |()| {
+        let [a, b, c] = WIDTHS.map(|width| alone(&plain.hosts, width, "plain"));
+        (ours(&cluster.hosts), [a, b, c, alone(&plain.hosts, WIDTHS[1], "bridge"), swarm(&plain.hosts)])
+    };
+    let rounds = [(); ROUNDS].map(round);
     let mine = Values::ms(&rounds.map(|round| round.0));
-    for (at, width) in WIDTHS.iter().enumerate() {
-        let (beside, theirs) = (format!("the engines alone, {width} at once"), rounds.map(|round| round.1[at]));
-        report.against(&format!("{REPLICAS} replicas, call to running"), &mine, &beside, &Values::ms(&theirs), "ms");
+    let sides = WIDTHS.map(|width| format!("the engines alone, {width} at once"));
+    for (at, side) in
+        sides.iter().map(String::as_str).chain(["the engines on their default bridge", "Docker Swarm"]).enumerate()
+    {
+        let theirs = Values::ms(&rounds.map(|round| round.1[at]));
+        report.against(&format!("{REPLICAS} replicas, call to running"), &mine, side, &theirs, "ms");
     }
+}
+
+/// One manager, as we have one server.
+fn form_swarm(hosts: &[Host]) {
+    let (manager, address) = (&hosts[0].engine, Cluster::address(0).to_string());
+    manager.docker(&["swarm", "init", "--advertise-addr", &address]);
+    let token = manager.docker(&["swarm", "join-token", "-q", "worker"]);
+    hosts[1..].iter().for_each(|host| drop(host.engine.docker(&["swarm", "join", "--token", &token, &address])));
+}
+
+fn swarm(hosts: &[Host]) -> Duration {
+    let manager = &hosts[0].engine;
+    // By id, so that no start asks a registry.
+    let image = manager.docker(&["image", "inspect", "-f", "{{.Id}}", IMAGE]);
+    let options =
+        format!("--name web --replicas {REPLICAS} --no-resolve-image --stop-signal KILL --entrypoint /bin/sh");
+    let words = ["service", "create", "--quiet"].into_iter().chain(options.split(' ')).chain([&image, "-c", SCRIPT]);
+    let took = until_last_start(hosts, || drop(manager.docker(&Vec::from_iter(words))));
+    manager.docker(&["service", "rm", "web"]);
+    until_empty(hosts);
+    took
+}
+
+fn until_empty(hosts: &[Host]) {
+    until_true("the containers are gone", || hosts.iter().all(|host| host.engine.docker(&["ps", "-aq"]).is_empty()));
 }
 
 fn ours(hosts: &[Host]) -> Duration {
     let web = service("web", SCRIPT, &format!("    scale: {REPLICAS}\n    stop_signal: SIGKILL\n"));
     let took = until_last_start(hosts, || drop(hosts[0].apply(&project("p", &[web]))));
     hosts[0].ctl(&["delete", "project", "p", "--yes"]).expect(0);
-    until_true("its containers are gone", || hosts.iter().all(|host| host.engine.docker(&["ps", "-aq"]).is_empty()));
+    until_empty(hosts);
     took
 }
 
-fn alone(hosts: &[Host], width: usize) -> Duration {
+fn alone(hosts: &[Host], width: usize, network: &str) -> Duration {
     let counters = [const { AtomicUsize::new(0) }; HOSTS];
     let took = until_last_start(hosts, || {
         std::thread::scope(|scope| {
             for (host, made) in hosts.iter().zip(&counters).cycle().take(HOSTS * width) {
                 let numbers = std::iter::repeat_with(|| made.fetch_add(1, Ordering::Relaxed));
                 scope.spawn(move || {
-                    numbers.take_while(|n| *n < REPLICAS / HOSTS).for_each(|n| create_and_start(host, n))
+                    numbers.take_while(|n| *n < REPLICAS / HOSTS).for_each(|n| create_and_start(host, n, network))
                 });
             }
         });
@@ -65,15 +101,16 @@ fn alone(hosts: &[Host], width: usize) -> Duration {
     took
 }
 
-fn create_and_start(host: &Host, number: usize) {
+fn create_and_start(host: &Host, number: usize, network: &str) {
     let mount = format!("{}/resolv.conf:/etc/resolv.conf:ro", host.engine.beside().display());
     let endpoint = json!({ "IPAMConfig": { "IPv4Address": format!("10.254.77.{}", number + 10) } });
+    let endpoints = if network == "bridge" { json!({}) } else { json!({ network: endpoint }) };
     let body = json!({
         "Image": IMAGE,
         "Hostname": format!("web-{number}"),
         "Entrypoint": ["/bin/sh", "-c", SCRIPT],
-        "HostConfig": { "NetworkMode": "plain", "Binds": [mount] },
-        "NetworkingConfig": { "EndpointsConfig": { "plain": endpoint } },
+        "HostConfig": { "NetworkMode": network, "Binds": [mount] },
+        "NetworkingConfig": { "EndpointsConfig": endpoints },
     });
     post_at(&host.engine.socket(), &format!("/containers/create?name=web-{number}"), &body.to_string());
     post_at(&host.engine.socket(), &format!("/containers/web-{number}/start"), "");

@@ -50,6 +50,7 @@ pub struct PrivateEngine {
     dir: tempfile::TempDir,
     child: Option<Child>,
     companions: Vec<Child>,
+    has_default_bridge: bool,
 }
 
 // === impl PrivateEngine ===
@@ -67,7 +68,8 @@ impl PrivateEngine {
         options.kind = options.kind.or_forced();
         let name = format!("wt{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let dir = tempfile::Builder::new().prefix("wherry-engine-").tempdir().expect("a temporary directory");
-        let mut private = PrivateEngine { options, name, dir, child: None, companions: Vec::new() };
+        let mut private =
+            PrivateEngine { options, name, dir, child: None, companions: Vec::new(), has_default_bridge: false };
         std::fs::create_dir(private.data()).expect("a directory");
         let size = format!("size={}m,mode=711", private.options.data_mb);
         let data = private.data().display().to_string();
@@ -87,7 +89,10 @@ impl PrivateEngine {
     pub fn begin(&mut self) {
         let mut command = self.daemon("dockerd");
         command.args(["--data-root", &self.at("data"), "--exec-root", &self.at("exec"), "--pidfile", &self.at("pid")]);
-        command.args(["--host", &self.host(), "--bridge", "none"]);
+        command.args(["--host", &self.host()]);
+        if !self.has_default_bridge {
+            command.args(["--bridge", "none"]);
+        }
         command.arg(format!("--live-restore={}", self.options.live_restore));
         // The machine's own settings are not for it.
         let settings = json!({"features": {"containerd-snapshotter": self.options.kind == EngineKind::Containerd}});
@@ -101,6 +106,14 @@ impl PrivateEngine {
         self.child = Some(child);
         assert!(answers, "the private engine does not answer");
         self.options.kind.assert_is(&engine::get_at(&self.socket(), "/info"));
+    }
+
+    /// Restarts it with Docker's default bridge, which it lacks otherwise.
+    pub fn add_default_bridge(&mut self) {
+        self.has_default_bridge = true;
+        self.stop();
+        self.begin();
+        self.docker(&["network", "inspect", "bridge"]);
     }
 
     /// Starts a containerd beside the engine, as a service manager would. Left to itself, dockerd takes the machine's if
